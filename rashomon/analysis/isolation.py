@@ -58,7 +58,7 @@ class LevelRow:
 
     @property
     def counted_scenes(self) -> str:
-        return counted(self.scenes, "generated scene")
+        return counted(self.scenes, "generated interleaving")
 
     def examples(self, is_allowed: bool) -> list[SeenAnomaly]:
         """Return the shortest proof of each violation, or else of each allowed anomaly."""
@@ -76,7 +76,7 @@ class LevelRow:
             for label, is_allowed in (("Violation", False), ("Allowed", True))
             if (examples := self.examples(is_allowed))
         ]
-        scenes = f", and {self.counted_scenes} were played" if self.scenes else ""
+        scenes = f", and {self.counted_scenes} were run" if self.scenes else ""
         return f"{opening}, {self.counted_commits} committed{scenes}. {' '.join(lists) or self.no_anomaly}"
 
     @property

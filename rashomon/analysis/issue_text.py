@@ -62,7 +62,7 @@ def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterat
     if stored.description and not setup.is_builtin:
         yield SectionPart("Set-up", f"`{setup.file_name}`, as stored with the run", stored.description.splitlines())
         if stored.start_lines:
-            yield SectionPart("Start lines", "the same `start`, for a shell", stored.start_lines.splitlines())
+            yield SectionPart("Start commands", "the same `start`, for a shell", stored.start_lines.splitlines())
     for file in setup.files if finding.index is not None else ():
         if file.text:
             yield SectionPart("Configuration", f"`{file.name}`", file.text.splitlines())

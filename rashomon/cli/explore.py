@@ -75,9 +75,9 @@ def explore_command(
     protocol            virtual  faults, delays, options and the cluster's size
       in containers     real     workloads and fault patterns
     Maelstrom program   virtual  faults, delays, load and the cluster's size
-    external system     real     workloads, episodes of faults and crash points
+    external system     real     workloads, fault sequences and crash points
       with --cluster    virtual  workloads and fault patterns
-    application         real     also a fault at each step of a request
+    application         real     also a fault at each message of a request
     flows, recording    real     overlapping and interrupted requests
 
     Each kind of finding is saved with the command that repeats it: in virtual time as a run that repeats exactly, and in

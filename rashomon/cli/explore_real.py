@@ -393,7 +393,7 @@ def _describe_untried(search: Search) -> Iterator[str]:
         if flows := [trial.words for trial in untried_flows if trial.purpose == "flow" and trial.settled is None]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
-            yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
+            yield f"Not tried yet on {plan.subject.name}: the messages of a request ({', '.join(steps)})."
         yield from filter(None, [describe_points(search.points, search.plans, number)])
         yield from describe_ballast(plan, search.state, number)
 

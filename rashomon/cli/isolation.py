@@ -67,11 +67,11 @@ def _parse_requirements(_context: click.Context, _parameter: click.Parameter, te
 
 @click.command("isolation")
 @click.option("--seconds", type=click.IntRange(0, 10**6), default=20, show_default=True, metavar="N",
-              help="How long to play generated scenes. 0 plays only the ten fixed scenes.")  # fmt: skip
-@click.option("--seed", type=int, help="The seed of the generated scenes. By default, it is random.")
+              help="How long to run generated interleavings. 0 runs only the ten fixed ones.")  # fmt: skip
+@click.option("--seed", type=int, help="The seed of the generated interleavings. By default, it is random.")
 @click.option("--require", "requirements", multiple=True, metavar="LEVEL=MODEL", callback=_parse_requirements,
               help=f"Replace what an SQL level must satisfy, as in {_EXAMPLE_REQUIREMENT}.")  # fmt: skip
-@click.option("--explain", is_flag=True, help="Also print the steps of each fixed scene.")
+@click.option("--explain", is_flag=True, help="Also print the steps of each fixed interleaving.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @click.option("--results", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
               help="Write summary.md, junit.xml and any findings into DIRECTORY/isolation. By default, only findings are "
@@ -89,10 +89,10 @@ def isolation_command(
     """Test which anomalies each isolation level of a database prevents.
 
     SYSTEM is the URL of a running database (postgresql://, mysql:// or sqlite:///), a system description (a YAML file),
-    or the name of a built-in database, which the command then starts. At each isolation level, the command plays ten
-    fixed scenes: two or three short transactions, one step at a time.
+    or the name of a built-in database, which the command then starts. At each isolation level, the command runs ten
+    fixed interleavings: two or three short transactions, one step at a time.
 
-    On PostgreSQL, MySQL and compatible databases, it then plays generated scenes at the levels that promise
+    On PostgreSQL, MySQL and compatible databases, it then runs generated interleavings at the levels that promise
     serializability or snapshot isolation. Each violation is shrunk, repeated 20 times, and saved as an SQL script.
 
     With a URL, the command creates a table with a random name, drops it at the end, and touches nothing else. The
@@ -106,7 +106,7 @@ def isolation_command(
     rashomon isolation sqlite:///test.db
     rashomon isolation postgresql-plain --explain
 
-    Exit codes: 0 every test was conclusive, 1 a scene violates what its level promises, 2 some test was
+    Exit codes: 0 every test was conclusive, 1 an interleaving violates what its level promises, 2 some test was
     inconclusive or a level was rejected, 3 bad input or a rejected login, 4 the database could not be started or reached.
     """
     from rashomon.harness.clusters.kinds import make_cluster  # unavailable on Windows
@@ -132,13 +132,13 @@ def isolation_command(
                 if lacking := requirements.keys() - map(spell_level, interleavings.levels):
                     raise BadInput(f"--require: {title} is not tested at {min(lacking)}: remove that requirement")
                 for level in interleavings.levels:
-                    activity = f"fixed scenes at {level or 'the only level'}"
+                    activity = f"fixed interleavings at {level or 'the only level'}"
                     display.update()
                     levels.append(interleavings.check_level(level))
                     if interrupt.is_set():
                         break
                 if seconds and not interrupt.is_set() and (venue := find_venue(cluster)):
-                    activity = f"generated scenes, for {seconds} s"
+                    activity = f"generated interleavings, for {seconds} s"
                     display.update()
                     promises = (
                         promised_levels(venue) if isinstance(database, DatabaseSystem) else database.description.levels
@@ -147,8 +147,8 @@ def isolation_command(
                     reports += search_levels(venue, required, seconds, seed, interrupt.is_set)
                 elif checked_models(requirements) and not interrupt.is_set():
                     raise BadInput(
-                        "--require with snapshot isolation or a stronger model applies only to generated scenes, which need "
-                        "--seconds above 0 and a database with the protocol of PostgreSQL or MySQL: remove it"
+                        "--require with snapshot isolation or a stronger model applies only to generated interleavings, "
+                        "which need --seconds above 0 and a database with the protocol of PostgreSQL or MySQL: remove it"
                     )
         except (ClusterError, NetworkError) as error:
             raise RunFailed(str(error)) from error
@@ -218,15 +218,17 @@ def _publish(
 
 
 def _tally_of_scenes(report: SceneReport) -> Tally:
-    runs = [ExecutedRun("a scene", "violation", proof.headline, [proof.anomaly]) for proof in report.proofs]
-    rest = ExecutedRun("the scenes", "unknown" if report.doubt else "valid", report.sentence)
-    return Tally.of(f"generated scenes at {report.level}", Expectation(), runs or [rest])
+    runs = [ExecutedRun("an interleaving", "violation", proof.headline, [proof.anomaly]) for proof in report.proofs]
+    rest = ExecutedRun("the interleavings", "unknown" if report.doubt else "valid", report.sentence)
+    return Tally.of(f"generated interleavings at {report.level}", Expectation(), runs or [rest])
 
 
 def _violations(level: LevelResult, requirements: Mapping[str, str]) -> list[ExecutedRun]:
     """Return the fixed scenes that contradict what `--require` demands of a level."""
     model = requirements.get(spell_level(level.name), "")
-    sentence = f"At {level.name}, which must satisfy {model}, a fixed scene shows the anomaly `{{}}`: see --explain."
+    sentence = (
+        f"At {level.name}, which must satisfy {model}, a fixed interleaving shows the anomaly `{{}}`: see --explain."
+    )
     return [
         ExecutedRun(anomaly.symbol, "violation", sentence.format(anomaly.title), [anomaly.title])
         for anomaly in level.violations_of(model)

@@ -31,7 +31,7 @@ from rashomon.node.registry import unknown_name
 _DURATION_SECONDS = 600.0
 _TIMEOUT_SECONDS = 10.0
 """A request must outlast its hold, and a database's detection of a deadlock."""
-_IN_FLOWS = "in the workload `flows`, which injects each fault at the steps of a request"
+_IN_FLOWS = "in the workload `flows`, which injects each fault at the messages of a request"
 
 
 class FlowRules(WorkloadRules):
@@ -93,7 +93,7 @@ def _ignored_options(fault: str, stated: Mapping[str, Any], run: RunContext) -> 
             if value not in (CLIENT, *run.replicas) and not run.services.resolve(value):
                 yield option, f"{_IN_FLOWS}: name a service or a replica, or remove it"
         elif fault_traits(fault).loses_step and option not in OPTIONS_FOR_ONE_MESSAGE:
-            yield option, f"{_IN_FLOWS}: select the steps with `from` and `to`, or remove it"
+            yield option, f"{_IN_FLOWS}: select the messages with `from` and `to`, or remove it"
 
 
 def _problem_of_flows(case: RunSpec, system: System) -> str | None:
@@ -122,9 +122,7 @@ def _problem_of_keys(case: RunSpec) -> str | None:
         if other := next((choice.fault for choice in stream.choices if choice.fault not in STEP_FAULTS), None):
             return f"the workload `flows` injects only {join_names(STEP_FAULTS)}: move {other} to a case with another workload"
         if stream.trigger or stream.at_seconds:
-            return (
-                "the workload `flows` injects its faults at each step of a request: remove `trigger` and `at_seconds`"
-            )
+            return "the workload `flows` injects its faults at each message of a request: remove `trigger` and `at_seconds`"
     if case.checks.checkers and "flows" not in case.checks.checkers:
         return "only the checker `flows` can check this workload: add it to `checks.checkers`"
     return None

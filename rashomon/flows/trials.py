@@ -505,7 +505,7 @@ class BlindSpots:
             if not own:
                 continue
             reason = (
-                f"ignored as polls, because the idle application sends the same ({self._describe(own)}): "
+                f"ignored as polling, because the idle application sends the same ({self._describe(own)}): "
                 "switch that polling off for the test, or give it its own connection"
             )
             if not problem and any(not sent.has_message_from(link.source) for link, _ in own for sent in watched):
@@ -526,7 +526,7 @@ class BlindSpots:
     def _general_notes(self) -> Iterator[str]:
         traffic = self._traffic
         if traffic.background:
-            yield f"ignored as polls, because the idle application repeats them: {self._describe(traffic.background)}"
+            yield f"ignored as polling, because the idle application repeats them: {self._describe(traffic.background)}"
         polls = (message.last for message in traffic.background.values())
         if links := traffic.encrypted_links | {poll.link for poll in polls if poll.statement.is_encrypted}:
             routes = join_names(sorted(set(map(self._route, links))))

@@ -24,8 +24,8 @@ class FlowsOptions(WorkloadOptions):
     )
     hold: str = Field(
         default="",
-        description="The hold of `pair` to try first, such as `redeem before UPDATE coupons`, or with faults "
-        "`order: kill api after COMMIT`. The other holds are tried only if it shows no anomaly, or no longer exists.",
+        description="The message of `pair` to delay first, such as `redeem before UPDATE coupons`, or with faults "
+        "`order: kill api after COMMIT`. The other messages are tried only if it shows no anomaly, or no longer exists.",
     )
     checkpoint: str = Field(
         default="", description="The place in a recording at which `pair` is tested, such as `before POST /orders`."
@@ -36,9 +36,9 @@ class FlowsOptions(WorkloadOptions):
 
 
 class FlowsWorkload(Workload):
-    """Runs the `flows` and the `recording` of a description, and holds each action before its messages while another runs.
+    """Runs the `flows` and the `recording` of a description, and delays each message of an action while another runs.
 
-    A case with `faults` instead injects them at each step of each action.
+    A case with `faults` instead injects them at each message of each action.
     The run ends when all schedules have been tried, or after `duration_seconds`, which defaults to ten minutes.
     """
 

@@ -278,7 +278,7 @@ class CommandOutcome(NamedTuple):
         counts = sum((tally.set_aside for tally in self.tallies), Counter[SetAside]())
         if counts:
             reasons = (f"{counted(count, 'run')} because {SET_ASIDE[reason]}" for reason, count in counts.most_common())
-            yield f"Set aside: {'; '.join(reasons)}."
+            yield f"Excluded from the verdict: {'; '.join(reasons)}."
 
 
 def _describe_verdict(tally: Tally) -> str:

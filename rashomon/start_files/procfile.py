@@ -124,8 +124,8 @@ def read_start_lines(path: Path) -> list[PastedLine]:
             raise BadInput(f"{location}: `{start}` has no command: {_ADVICE}")
         if any(_DETACHED_CONTAINER.match(part.text) for part in commands_of(command)):
             raise BadInput(
-                f"{location}: this line starts a container, which start lines cannot isolate or stop: write the containers as "
-                "the services of a Compose file, and give that file to `rashomon init`"
+                f"{location}: this line starts a container, which start commands cannot isolate or stop: write "
+                "the containers as the services of a Compose file, and give that file to `rashomon init`"
             )
         if label:
             lines.append(PastedLine(index, _BACKGROUND.sub("", command), label=" ".join(label[1].lower().split())))

@@ -89,7 +89,7 @@ class _UnknownSystem(System):
 
     @property
     def title_for_people(self) -> str:
-        return "a trial of start lines"
+        return "a trial of start commands"
 
     def command(self, place: Place) -> Sequence[str]:
         raise NotImplementedError

@@ -59,7 +59,7 @@ class LineProcesses(Processes):
         super().__init__(children, network.enter)
         self.children = children
         self._network = network
-        self._disks.preparation = "a step of `start`"
+        self._disks.preparation = "a setup command of `start`"
         self.restart_lines = RestartLines(children, network)
 
         self._started: set[str] = set()

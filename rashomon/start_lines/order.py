@@ -186,7 +186,7 @@ class OrderedReplicas(ReplicaSet):
         if steps := [
             line.run for line in between if line.is_step and not (line.pause_seconds or line.is_shell_setting)
         ]:
-            return f"it was restarted together with {predecessors[0]}, but without the step `{shorten(redact(steps[0]), 60)}`"
+            return f"it was restarted together with {predecessors[0]}, but without `{shorten(redact(steps[0]), 60)}`"
         return None
 
     def _earlier(self, replica: str) -> Sequence[str]:
@@ -282,7 +282,7 @@ class OrderedReplicas(ReplicaSet):
         ).exit_code != 0:
             if not running or timing.monotonic() > deadline:
                 hint = hint_for_failed_line(system.project, result.exit_code, result.output)
-                raise ClusterError(f"the step `{step}` of {system.title_for_people} {result}{hint}")
+                raise ClusterError(f"the setup command `{step}` of {system.title_for_people} {result}{hint}")
             timing.sleep(RETRY_SECONDS)
         self.output_by_step[step] = result.output
 

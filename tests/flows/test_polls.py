@@ -45,11 +45,11 @@ def end_after(poll_counts, seconds, seen=()):
 def test_polls_that_coincide_with_a_request_are_only_named(poll_counts, seconds):
     end = end_after(poll_counts, seconds)
     assert end.problem == ""
-    assert end.notes == ["ignored as polls, because the idle application repeats them: `UPDATE jobs` from n1 to n2"]
+    assert end.notes == ["ignored as polling, because the idle application repeats them: `UPDATE jobs` from n1 to n2"]
 
 
 def test_a_poll_in_every_short_request_belongs_to_the_request():
-    assert end_after([1, 1, 1], 0.01).problem.startswith("all messages of pay were ignored as polls")
+    assert end_after([1, 1, 1], 0.01).problem.startswith("all messages of pay were ignored as polling")
     end = end_after([1, 1, 1], 0.01, seen=[POLL._replace(statement=Statement("COMMIT", 2))])
     assert end.problem == ""
-    assert end.notes[-1].startswith("some messages of pay were ignored as polls")
+    assert end.notes[-1].startswith("some messages of pay were ignored as polling")

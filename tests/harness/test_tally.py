@@ -175,7 +175,7 @@ def test_the_runs_that_were_set_aside_are_counted():
     assert list(conclude([tally_of(VALID)]).describe_set_aside()) == []
     first = tally_of(UNKNOWN._replace(set_aside="operations"), INEFFECTIVE, INEFFECTIVE)
     assert list(conclude([first, tally_of(INEFFECTIVE)]).describe_set_aside()) == snapshot(
-        ["Set aside: 3 runs because no fault took effect; 1 run because too few operations succeeded."]
+        ["Excluded from the verdict: 3 runs because no fault took effect; 1 run because too few operations succeeded."]
     )
 
 
@@ -184,7 +184,7 @@ def test_the_other_reasons_for_setting_a_run_aside():
     tally = tally_of(*(UNKNOWN._replace(set_aside=reason) for reason in reasons))
     assert list(conclude([tally]).describe_set_aside()) == snapshot(
         [
-            "Set aside: 1 run because a limit could not be decided; 1 run because the real cluster could not be run; 1 run because an earlier invocation could not check the run; 1 run because the violation did not occur; 1 run because the time was up, and another run has decided the same flow; 1 run because the result could be due to the load, so the run was repeated alone or with fewer clients; 1 run because data was missing again, and the run did not wait for it."
+            "Excluded from the verdict: 1 run because a limit could not be decided; 1 run because the real cluster could not be run; 1 run because an earlier invocation could not check the run; 1 run because the violation did not occur; 1 run because the time was up, and another run has decided the same flow; 1 run because the result could be due to the load, so the run was repeated alone or with fewer clients; 1 run because data was missing again, and the run did not wait for it."
         ]
     )
 

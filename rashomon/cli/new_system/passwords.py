@@ -60,7 +60,7 @@ def without_passwords(start: ReplicaSetup, system: str) -> ReplicaSetup:
 
 def describe_passwords(start: ReplicaSetup) -> Iterator[str]:
     if start.keys.get("passwords"):
-        yield f"Runs read the passwords of the start lines from {start.lines_file}, so keep that file as it is."
+        yield f"Runs read the passwords of the start commands from {start.lines_file}, so keep that file as it is."
     if start.unset_variables:
         yield f"Before a run, set {join_names(start.unset_variables)} to what the description has replaced with that name."
 

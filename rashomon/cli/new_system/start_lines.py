@@ -46,7 +46,7 @@ def setup_from_start_lines(path: Path, client_port: int | None = None) -> Replic
             ports = "  (shared by all replicas, without faults)"
         command = shorten(" ".join(redact(line.run).split()), 70)
         owner = f"  (as part of {line.files_of})" if line.files_of else ""
-        echo(f"  {replica_by_index.get(index) or line.starts or 'step':<6}{command}{ports}{owner}")
+        echo(f"  {replica_by_index.get(index) or line.starts or 'setup':<6}{command}{ports}{owner}")
     if hidden := list_first(found.hidden, _MAX_LISTED):
         echo(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}.")
     if reused := list_first(found.reused, _MAX_LISTED):
@@ -111,7 +111,7 @@ def _propose(original: Path, lines: Sequence[str]) -> str:
     except OSError as error:
         location = f"The lines above could not be written to {path} ({error.strerror}), so save them in a file"
     echo("With a line for each server:", *(f"  {line}" for line in text.splitlines()))
-    return f"{location}. Add any steps that create their files or join them, and run `init` with that file"
+    return f"{location}. Add any commands that create their files or join them, and run `init` with that file"
 
 
 def _as_entry(line: StartLine) -> str | dict[str, Any]:

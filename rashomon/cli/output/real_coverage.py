@@ -57,11 +57,11 @@ def describe_ballast(plan: Plan, state: SearchState, subject: int) -> Iterator[s
     """Yield a sentence if the store has not been tested with all the ballast."""
     record = plan.learned.ballast
     if record is None and is_ballast_ahead(plan, state, subject):
-        yield f"Not tried yet on {plan.subject.name}: {plan.subject.explore.ballast_mib} MiB of ballast."
+        yield f"Not tried yet on {plan.subject.name}: {plan.subject.explore.ballast_mib} MiB of filler data."
     elif record is None and (plan.subject.entry.get("explore") or {}).get(BALLAST_MIB):
         yield (
-            f"{plan.subject.name} has had no run with ballast. That needs `register` as the first workload, a test that has "
-            "accepted strings of 64 KiB, and `kill` or `restart`."
+            f"{plan.subject.name} has had no run with filler data. That needs `register` as the first workload, "
+            "a test that has accepted strings of 64 KiB, and `kill` or `restart`."
         )
     elif record and record.end != "stopped" and record.mib < plan.subject.explore.ballast_mib:
         yield f"In {plan.subject.name}, {record}."

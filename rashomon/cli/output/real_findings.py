@@ -175,7 +175,7 @@ def describe_example(search: Search, finding: RealFinding) -> str:
 def describe_trial(search: Search, trial: Trial) -> str:
     case = search.case_of(trial)
     if WORKLOADS[case.workload.name].runs_flows:
-        faults = " with faults at each step" if case.nemesis.streams else ""
+        faults = " with faults at each message" if case.nemesis.streams else ""
         rest = "" if trial.settled is None else "the rest of "
         name = case.workload.options["flow"]
         http = make_system(case.system.name).http
@@ -184,9 +184,9 @@ def describe_trial(search: Search, trial: Trial) -> str:
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
     if scene_seconds := case.workload.options.get(SCENE_SECONDS):
-        seconds += f" after {scene_seconds:g} s of generated scenes"
+        seconds += f" after {scene_seconds:g} s of generated interleavings"
     if case.ballast_mib:
-        seconds += f" plus up to {case.ballast_mib:g} MiB of ballast"
+        seconds += f" plus up to {case.ballast_mib:g} MiB of filler data"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
     size = f"({size}, {length}, with maintenance)" if case.maintenance else f"({size}, {length})"
     if trial.confirms is not None:

@@ -27,7 +27,7 @@ def print_reports(out: Console, reports: Sequence[SceneReport], seed: int) -> No
             for sentence in (*proof.reasons, proof.recurrence):
                 print_line(out, sentence, indent="  ")
     if reports:
-        out.print(f"\nThe scenes were generated with --seed {seed}.")
+        out.print(f"\nThe interleavings were generated with --seed {seed}.")
 
 
 def print_scene(out: Console, proof: SceneProof | None, indent: str) -> None:

@@ -18,11 +18,11 @@ from rashomon.harness.history.operations import grouped
 from rashomon.harness.text import join_names, shorten
 
 REASON_BY_OVERLAP: dict[Overlap | None, str] = {
-    "never started": "the second request could not start while the first was held",
+    "never started": "the second request could not start while the first was delayed",
     "missed": "the request did not send the message again",
     "no effect": "the effect of the fault could not be measured",
-    "abandoned": "the application did not wait for the held message",
-    "lease expired": "a lease in Redis could have expired during the hold",
+    "abandoned": "the application did not wait for the delayed message",
+    "lease expired": "a lease in Redis could have expired during the delay",
 }
 _ADVICE_BY_OVERLAP: dict[Overlap | None, str] = {
     "never started": "give the server more threads, or run two replicas",

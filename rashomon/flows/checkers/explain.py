@@ -91,9 +91,9 @@ def describe_valid(
     pairs = sum(len(flow.plan.pairs) for flow in flows)
     schedules = [trial.schedule for flow in flows for trial in flow.trials]
     if interrupted := [schedule for schedule in schedules if schedule.fault]:
-        parts = [f"{counted(tested, 'fault')} at the steps of {counted(pairs, 'action')} left no request half done"]
+        parts = [f"{counted(tested, 'fault')} at the messages of {counted(pairs, 'action')} left no request half done"]
         if all(schedule.hold is None or schedule.hold.source == CLIENT for schedule in interrupted):
-            parts.append("no message between services could be held, so no fault struck within a request")
+            parts.append("no message between services could be delayed, so no fault struck within a request")
     else:
         parts = [f"{counted(tested, 'schedule')} of {counted(pairs, 'pair')} ended like a serial order"]
     if accepted:
@@ -101,7 +101,7 @@ def describe_valid(
     parts += describe_coverage(flows)
     if unheld := [pair for flow in flows if not flow.plan.recording for pair in _pairs_without_held_write(flow)]:
         parts.append(
-            f"no write could be held for {listed(unheld)}, so the requests were sent at once, which can miss a race"
+            f"no write could be delayed for {listed(unheld)}, so the requests were sent at once, which can miss a race"
         )
     for reason, holds in left_out.items():
         distinct = list(dict.fromkeys(holds))
@@ -186,7 +186,7 @@ def _describe_merged(causes: Sequence[FlowCause], trial: FlowTrial) -> Iterator[
         name_by_pair.setdefault((plan.routes_of(actions), is_double_click), single_line(" with ".join(actions)))
     schedules = _schedules_of(causes[:1])
     if others := list(name_by_pair.values())[1:]:
-        yield f"The same hold also showed an anomaly for {list_first(others, _MAX_OTHER_PAIRS)}: search again after the fix."
+        yield f"The same delay also showed an anomaly for {list_first(others, _MAX_OTHER_PAIRS)}: search again after the fix."
     if faults := [schedule.fault_name for schedule in schedules if schedule.fault and schedule != trial.schedule]:
         yield f"Other faults left a similar state: {listed(faults)}."
 

@@ -158,7 +158,7 @@ def _check_opening(case: RunSpec, system: System) -> None:
         "`require`": case.require,
         "`scenario`": case.scenario,
         "`clients.idle`": case.clients.idle,
-        "the steps of a request": case.has_request_steps,
+        "the messages of a request": case.has_request_steps,
         "triggered faults alone": case.clients.after_first_fault and triggers and all(triggers),
         "`after_first_fault`": case.ballast_mib and case.clients.after_first_fault,
     }
@@ -528,7 +528,9 @@ def _point_problem(case: RunSpec, system: System, context: RunContext) -> str | 
 def _step_problem(case: RunSpec, system: System, trigger: Trigger) -> str:
     """Return why the case cannot use this trigger, which has a `step`, or "" if it can."""
     if not (case.cluster_kind.runs_on_this_machine and uses_network_namespaces(case.cluster, system)):
-        return "the steps of a request can be watched only in a local cluster with network namespaces: use `at_seconds`"
+        return (
+            "the messages of a request can be watched only in a local cluster with network namespaces: use `at_seconds`"
+        )
     if case.scenario is not None or case.clients.idle:
         return "a trigger with `step` needs the clients of a workload: remove the trigger"
     for stream in case.nemesis.streams:

@@ -44,7 +44,7 @@ class ClusterScripts:
     def quote_steps(self) -> str:
         """Return a sentence for each of the last steps of start lines that printed something, each followed by a space."""
         printed = [
-            f"The step `{step}` printed: {text.rstrip('.')}. "
+            f"The setup command `{step}` printed: {text.rstrip('.')}. "
             for step, text in self._replicas.output_by_step.items()
             if text
         ]

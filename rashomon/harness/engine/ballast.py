@@ -55,7 +55,7 @@ class Ballast:
 
     def await_writes(self) -> None:
         """Wait until the running clients have written the ballast."""
-        self._history.note("ballast is written between the crashes, so a store that evicts it seems to lose writes")
+        self._history.note("filler data is written between the crashes, so a store that evicts it seems to lose writes")
         if self._runtime.wait(_SECONDS_WITH_CRASHES, self._is_complete, self._tick):
             self._finish("complete")
         else:

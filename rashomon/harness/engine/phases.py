@@ -235,7 +235,7 @@ class Phases:
         if self._spec.require and not self._spec.cluster_kind.has_virtual_time:
             self._monitoring_tasks.start("machine watch", watch_machine(self._history))
         if self._spec.ballast_mib:
-            show_phase(self._progress, "writing ballast")
+            show_phase(self._progress, "writing filler data")
         self.seconds |= self._opening.start(triggered)
         if self._spec.requests_may_be_wrong and not self._spec.interactive:
             self._operations_check_at = self._runtime.now() + self._operations_check_seconds

@@ -113,7 +113,7 @@ class RequestStepPhases(Phases):
                     yield from self._try_steps(client, _WatchedRequests(client, self._workload.is_read))
             except (_Stopped, ClusterError, NetworkError) as error:
                 if str(error):
-                    self._history.append(never_triggered(f"not every step of the request was tried: {error}"))
+                    self._history.append(never_triggered(f"not every message of the request was tried: {error}"))
             finally:
                 is_done.set()
 

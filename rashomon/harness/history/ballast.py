@@ -71,12 +71,12 @@ class BallastRecord:
         return next((cls(**event[_FIELD]) for event in history if _FIELD in event), None)
 
     def __str__(self) -> str:
-        written = f"{self.mib} MiB of ballast were written"
+        written = f"{self.mib} MiB of filler data were written"
         return {
             "complete": written,
             "no space": f"only {written}, because too little disk space or memory is free",
             "slow": f"only {written}, because the writes were too slow",
-            "refused": f"the store took no more data after {self.mib} MiB of ballast ({self.error})",
+            "refused": f"the store took no more data after {self.mib} MiB of filler data ({self.error})",
             "vanished": f"{written}, and some of it vanished before any fault",
             "stopped": f"{written} until the run ended",
         }[self.end]

@@ -53,11 +53,13 @@ class SceneProof:
     def headline(self) -> str:
         statements = join_names([f"`{kind}`" for kind in self.needs])
         anomaly = "results that no order explains" if self.anomaly == NO_ORDER else f"a {self.anomaly}"
-        return f"At {self.level}, a scene with {statements} shows {anomaly}."
+        return f"At {self.level}, an interleaving with {statements} shows {anomaly}."
 
     @property
     def recurrence(self) -> str:
-        return f"The scene showed the violation again in {self.recurrences} of {counted(self.repeats, 'repeat')}."
+        return (
+            f"The interleaving showed the violation again in {self.recurrences} of {counted(self.repeats, 'repeat')}."
+        )
 
     @property
     def file_name(self) -> str:
@@ -93,11 +95,11 @@ class SceneReport:
     @property
     def doubt(self) -> str:
         """Why the scenes prove nothing if they have no violation, or an empty string."""
-        return self.error or ("" if self.conclusive else "no scene had two committed transactions")
+        return self.error or ("" if self.conclusive else "no interleaving had two committed transactions")
 
     @property
     def sentence(self) -> str:
-        scenes = f"{counted(self.scenes, 'generated scene')} in {self.seconds:.0f} s"
+        scenes = f"{counted(self.scenes, 'generated interleaving')} in {self.seconds:.0f} s"
         violations = counted(len(self.proofs), "violation") if self.proofs else "no violation"
         parts = [f"At {self.level}, which must be {self.required}, {scenes} showed {violations}."]
         parts += [f"The database rejects `{kind}`: {error}." for kind, error in self.unsupported.items()]

@@ -296,7 +296,7 @@ class RealRun:
         finish = None
         try:
             if self.spec.ballast_mib and not keeps_data():
-                self.record.why_not_recorded = "the run has ballast"
+                self.record.why_not_recorded = "the run has filler data"
             elif workload.has_unique_values or keeps_data():
                 finish = cluster.start_recording()
                 if cluster.promotions:

@@ -62,7 +62,7 @@ class ExploreSpec(ExtensibleSpec):
         default=100,
         ge=0,
         le=MAX_BALLAST_MIB,
-        description="The most ballast that a run on real replicas writes, in MiB. 0 turns it off.",
+        description="The most filler data that a run on real replicas writes, in MiB. 0 turns it off.",
     )
     message_types: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,

@@ -305,7 +305,7 @@ class RunSpec(ExtensibleSpec):
     absent_without_faults: list[str] = Field(
         default_factory=list,
         description="The anomalies that the same run without any fault did not show. `rashomon explore` saves this key. If "
-        "the only fault is a step of a request, the findings with these anomalies name that step as their cause.",
+        "the only fault is at a message of a request, the findings with these anomalies name that message as their cause.",
     )
     until_violation: bool = Field(
         default=False,

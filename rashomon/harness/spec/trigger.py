@@ -219,7 +219,9 @@ class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
         if self.step:
             problem = f"a trigger with `step` cannot have `{others[0].rstrip('_')}`: remove it" if others else ""
         elif given & _STEP_KEYS:
-            problem = "`from`, `to` and `message` describe a step of a request: add `step: request` or `step: response`"
+            problem = (
+                "`from`, `to` and `message` describe a message of a request: add `step: request` or `step: response`"
+            )
         elif len(events := [key for key in ("log", "file", "call") if getattr(self, key)]) > 1:
             problem = f"a trigger cannot have both `{events[0]}` and `{events[1]}`: keep one, or write two faults"
         elif given.intersection(_CALL_KEYS) and not self.call:

@@ -112,17 +112,17 @@ class Description(DescriptionPart):
     )
     start: StartLines = Field(
         default=[],
-        description="The commands that start the replicas on ports of `localhost`, and the steps of the set-up, in "
+        description="The commands that start the replicas on ports of `localhost`, and the setup commands, in "
         "order. `rashomon init Procfile` writes it.",
     )
     after_each_start: str = Field(
         default="",
-        description="A step that follows every start of a replica in `start`. `init` takes it from the start line `after "
+        description="A setup command that follows every start of a replica in `start`. `init` takes it from the line `after "
         "each start:`.",
     )
     start_together: bool = Field(
         default=False,
-        description="Whether the replicas in `start` that have no step between them start at the same time.",
+        description="Whether the replicas in `start` that have no setup command between them start at the same time.",
     )
     failed_restart: FailedRestart | None = Field(
         default=None,
@@ -202,7 +202,7 @@ class Description(DescriptionPart):
         default="",
         description="The operator's shell command that makes a replica the primary, or a command for each replica "
         "that may be promoted, as in `{n2: pg_ctl promote -D data/2}`. It runs in that replica's directory or "
-        "container. With `start`, it runs like a step, with `$ME` and `$PORT`. The fault `promote` needs this key.",
+        "container. With `start`, it runs like a setup command, with `$ME` and `$PORT`. The fault `promote` needs this key.",
     )
     fences_old_primary: bool = Field(
         default=False,

@@ -324,8 +324,8 @@ class ListAppend(TransactionWorkload):
             default=0,
             ge=0,
             le=86_400,
-            description="How long to play generated scenes, as `rashomon isolation` does, before the workload and the faults "
-            "begin. Only for a description with `sql`.",
+            description="How long to run generated interleavings, as `rashomon isolation` does, before the workload "
+            "and the faults begin. Only for a description with `sql`.",
         )
 
         @model_serializer(mode="wrap")

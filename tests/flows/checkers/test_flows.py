@@ -279,7 +279,7 @@ def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
     (finding,) = run.serial().hold((200, 200), 2).check().findings
     assert finding.anomaly == "wrong state"
     assert finding.sentence.splitlines()[-2] == snapshot(
-        "The same hold also showed an anomaly for redeem with withdraw: search again after the fix."
+        "The same delay also showed an anomaly for redeem with withdraw: search again after the fix."
     )
 
 

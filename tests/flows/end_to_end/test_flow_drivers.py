@@ -80,7 +80,7 @@ def test_a_poll_does_not_hide_a_payment_in_two_commits(trial, style, server, mes
 def test_a_request_that_cannot_be_told_from_a_poll_is_unknown(trial):
     _, output = run(trial, "shared connection", REDIS)
     assert trial.outcome()["verdict"] == "unknown", output
-    assert "all messages of pay were ignored as polls" in output
+    assert "all messages of pay were ignored as polling" in output
 
 
 def test_an_encrypted_link_is_tested_and_named(trial):

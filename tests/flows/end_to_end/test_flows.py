@@ -141,7 +141,7 @@ def test_a_request_of_500_statements_is_held_at_a_few_of_them(trial, databases):
 @pytest.mark.parametrize(
     ("keys", "options", "reason"),
     [
-        ({"clients": {"mode": "n1"}}, {"threads": 1}, "the second request could not start while the first was held"),
+        ({"clients": {"mode": "n1"}}, {"threads": 1}, "the second request could not start while the first was delayed"),
         ({"duration_seconds": 1}, {}, "the time was up before redeem with redeem had been tested"),
     ],
 )

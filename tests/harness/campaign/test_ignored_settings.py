@@ -273,9 +273,9 @@ def test_triggers_and_flows_reject_the_options_that_they_do_not_use(shop: Path) 
             "reset: `share` has no effect at a `step`, where only one message is lost: select that message with `from` and `to`",
             "reset: `target` has no effect at a `step`, where only one message is lost: select that message with `from` and `to`",
             "reset: `from` has no effect next to the trigger's own `from`: remove one of the two",
-            "kill: `target` has no effect in the workload `flows`, which injects each fault at the steps of a request: name a service or a replica, or remove it",
-            "kill: `every_seconds` has no effect in the workload `flows`, which injects each fault at the steps of a request: remove it",
-            "lose-response: `share` has no effect in the workload `flows`, which injects each fault at the steps of a request: select the steps with `from` and `to`, or remove it",
+            "kill: `target` has no effect in the workload `flows`, which injects each fault at the messages of a request: name a service or a replica, or remove it",
+            "kill: `every_seconds` has no effect in the workload `flows`, which injects each fault at the messages of a request: remove it",
+            "lose-response: `share` has no effect in the workload `flows`, which injects each fault at the messages of a request: select the messages with `from` and `to`, or remove it",
             "lose-response: `target` has no effect next to `from`: remove one of the two",
         ]
     )

@@ -116,7 +116,7 @@ OPERATIONS = {
         {"run": "exec $HERE/serve 2>> $HERE/store.log"},
         {"start": [{"run": "./serve 2>> store.log", "ports": [8000]}], "data_paths": ["started"]},
     ],
-    ids=["run", "start lines"],
+    ids=["run", "start commands"],
 )
 def test_a_search_notices_a_module_that_only_a_request_or_a_restart_loads(tmp_path, monkeypatch, start):
     require_networks()

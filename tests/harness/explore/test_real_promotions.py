@@ -26,7 +26,8 @@ def test_the_search_begins_with_a_promotion_and_most_crashes_have_none(tmp_path)
 
 def test_a_promotion_has_its_own_cluster(tmp_path):
     trials = takewhile(
-        lambda trial: trial.phase != "random episodes", predict_trials(search_of(describe(tmp_path, leader=KEYS)))
+        lambda trial: trial.phase != "random fault sequences",
+        predict_trials(search_of(describe(tmp_path, leader=KEYS))),
     )
     promoting = [trial.choice for trial in trials if "promotion" in trial.choice.fault_kinds]
     assert len(promoting) == len(PROMOTIONS)

@@ -143,7 +143,7 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
     done = play(search_of(describe(tmp_path), faults=faults), lambda case: VALID, 20)
-    assert "random episodes" in {trial.words for trial, _ in done}
+    assert "random fault sequences" in {trial.words for trial, _ in done}
     for _, case in done:
         ((fault, seconds),) = {(choice.fault, choice.for_seconds) for _, choice in faults_of(case)}
         assert (case.replicas, seconds) == (3, {"kill": 0.3, "pause": 1}[fault])
@@ -246,7 +246,7 @@ def test_a_run_that_could_not_be_checked_decides_only_its_own_invocation(tmp_pat
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 0
     assert [*search.outcome().describe_set_aside()] == snapshot(
-        ["Set aside: 1 run because an earlier invocation could not check the run."]
+        ["Excluded from the verdict: 1 run because an earlier invocation could not check the run."]
     )
 
 

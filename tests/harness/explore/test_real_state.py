@@ -102,7 +102,7 @@ def test_only_a_few_isolated_crashes_are_named():
     [
         ("control", False, " yet, which takes more runs"),
         ("isolation", True, " yet, which takes more runs"),
-        ("finished", True, ": no single step reproduced the finding"),
+        ("finished", True, ": no single message reproduced the finding"),
         ("shown by control", False, ": the finding also occurs without any fault"),
         ("inconclusive", False, ": the run without faults proved nothing"),
     ],
@@ -110,7 +110,7 @@ def test_only_a_few_isolated_crashes_are_named():
 def test_the_stage_of_an_isolation_says_what_a_run_without_faults_has_shown(stage, is_absent, text):
     isolated = finding("lost write", isolation=SuspectedStep(), reduction=Reduction(stage=stage))
     assert isolated.absent_without_faults == (["lost write"] if is_absent else [])
-    assert isolated.reproduction == f"not repeated yet; could not isolate the step{text}"
+    assert isolated.reproduction == f"not repeated yet; could not isolate the message{text}"
 
 
 def test_the_reproduction_of_a_finding_is_described():
@@ -213,7 +213,7 @@ def test_a_pending_earlier_finding_is_a_violation_of_its_system():
 def test_a_run_with_one_of_the_fault_patterns_is_not_hidden():
     choice = replace(CHOICE, episodes=[Episode("all are restarted", 5), Episode("the leader is killed", 11)])
     assert finding(choice=choice, reduction=Reduction(tried=1)).reproduction == snapshot(
-        "1 run with only some of its episodes did not reproduce it; the whole run has not been repeated yet"
+        "1 run with only some of its faults did not reproduce it; the whole run has not been repeated yet"
     )
 
 

@@ -117,7 +117,7 @@ def test_a_wrong_guess_is_never_saved_and_halving_finds_the_step(tmp_path, suspe
             assert COMMIT in finding.best.choice.faults
             is_confirmed = finding.best.choice.faults == [COMMIT]
             assert bool(saved_case(search, tmp_path).absent_without_faults) is is_confirmed
-            assert ("could not isolate the step" in finding.reproduction) is not is_confirmed
+            assert ("could not isolate the message" in finding.reproduction) is not is_confirmed
     assert search.state.findings[0].isolation.is_confirmed
 
 
@@ -126,7 +126,11 @@ def test_a_wrong_guess_is_never_saved_and_halving_finds_the_step(tmp_path, suspe
     ("system", "faults", "reason"),
     [
         (lambda faults: [LOST], 0, "the finding also occurs without any fault"),
-        (lambda faults: [LOST] * (COMMIT in faults and SELECT in faults), 5, "no single step reproduced the finding"),
+        (
+            lambda faults: [LOST] * (COMMIT in faults and SELECT in faults),
+            5,
+            "no single message reproduced the finding",
+        ),
         (
             lambda faults: [LOST] if faults else RunOutcome("unknown", "", ""),
             1,
@@ -143,7 +147,7 @@ def test_a_step_that_cannot_be_isolated_is_not_named(tmp_path, system, faults, r
     search = search_of(tmp_path)
     play(search, system, COMMIT)
     assert not list(search.targeted_trials())
-    assert search.state.findings[0].reproduction.endswith(f"could not isolate the step: {reason}")
+    assert search.state.findings[0].reproduction.endswith(f"could not isolate the message: {reason}")
     case = saved_case(search, tmp_path)
     assert (len(case.nemesis.streams), case.absent_without_faults) == (faults, [])
 

@@ -206,7 +206,7 @@ def test_a_run_with_steps_says_how_many_no_request_reached(outcome_after):
     step = TriedStep(0, "a response was lost", 0, []).as_event()
     outcome = outcome_after(choice=WITH_STEPS, events=[watched_request(exchanges), step])
     assert (outcome.exchanges, outcome.overhead_seconds) == (exchanges, None)
-    assert outcome.reason == snapshot("reason; no request reached 1 of the steps")
+    assert outcome.reason == snapshot("reason; no request reached 1 of the messages")
     assert outcome_after(choice=WITH_STEPS, events=[step, step]).reason == "reason"
 
 

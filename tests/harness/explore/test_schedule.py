@@ -62,7 +62,7 @@ def test_a_milder_finding_is_reduced_after_the_worst(tmp_path, has_patterns):
     done = play(search, lambda case: outcome, 30)
     assert all(finding.is_reduced and finding.changes for finding in search.state.findings)
     assert {trial.phase for trial, _ in done if (trial.purpose, trial.number) == ("reduction", 1)} == {
-        "random episodes"
+        "random fault sequences"
     }
     assert (search.next_trial() is not None) == has_patterns
 

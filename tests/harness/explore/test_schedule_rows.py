@@ -118,10 +118,10 @@ def test_the_priority_and_the_phase_of_each_source():
         ("patterns.with_known_values", "patterns"),
         ("patterns.value_tests", "patterns"),
         ("patterns.with_ballast", "patterns"),
-        ("repeats.trials", "random episodes"),
-        ("repeats.reductions", "random episodes"),
-        ("points.trials", "random episodes"),
-        ("patterns.trials", "random episodes"),
+        ("repeats.trials", "random fault sequences"),
+        ("repeats.reductions", "random fault sequences"),
+        ("points.trials", "random fault sequences"),
+        ("patterns.trials", "random fault sequences"),
     ]
 
 
@@ -163,8 +163,8 @@ def test_the_share_of_a_source(source, other, situation, every):
 @pytest.mark.parametrize("source", [PROMISING, "repeats.reductions"])
 def test_a_source_exceeds_its_share_if_no_pattern_is_left(source):
     after = [*LONG_AGO, PURPOSE_BY_SOURCE[source]]
-    assert chosen(source, after=after) == (source, "random episodes")
-    assert chosen(source, "patterns.trials", after=after) == ("patterns.trials", "random episodes")
+    assert chosen(source, after=after) == (source, "random fault sequences")
+    assert chosen(source, "patterns.trials", after=after) == ("patterns.trials", "random fault sequences")
 
 
 @pytest.mark.parametrize("source", ["patterns.value_tests", "patterns.with_known_values", "patterns.trials"])

@@ -180,7 +180,10 @@ def test_a_replica_with_other_ports_gets_the_nearest_counterpart() -> None:
         ({"start": ["./kv"]}, snapshot("`start` has 0 lines with `ports`, but needs 1 to 25")),
         ({"start": [REPLICAS[0], REPLICAS[0]]}, snapshot("two lines have the port 8001")),
         ({"start": [{"run": "init", "files_of": "n1"}, *REPLICAS]}, snapshot("no earlier line starts n1")),
-        ({"start": [REPLICAS[0], {**REPLICAS[1], "files_of": "n1"}]}, snapshot("only a step can use the files")),
+        (
+            {"start": [REPLICAS[0], {**REPLICAS[1], "files_of": "n1"}]},
+            snapshot("only a setup command can use the files"),
+        ),
         ({"start": [{**REPLICAS[0], "shared_ports": [1]}]}, snapshot("only a service that is no replica")),
         ({"start": [*REPLICAS, {"run": "join", "restart": "kv"}]}, snapshot("only a replica is restarted")),
         ({"run": "kv"}, snapshot("`run` cannot be used with `start`")),
@@ -205,7 +208,7 @@ def test_data_paths_need_start_lines() -> None:
     [
         ({"cluster": "simulated"}, snapshot("cannot run on a simulated cluster")),
         ({"replicas": 3}, snapshot("has 2 replicas, not 3")),
-        ({"replicas": 1}, snapshot("kv.yaml has start lines for 2 replicas, not 1")),
+        ({"replicas": 1}, snapshot("kv.yaml has start commands for 2 replicas, not 1")),
     ],
 )
 def test_a_campaign_cannot_change_how_the_lines_run(keys: dict[str, Any], message: str) -> None:

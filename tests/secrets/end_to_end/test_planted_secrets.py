@@ -102,7 +102,7 @@ def test_no_planted_secret_is_printed_or_stored(tmp_path, monkeypatch):
     }
     assert not leaks
     (page,) = project.glob("results/*/*-explore/report.html")
-    shown = html.unescape(re.search(r"Start lines</h4>\s*<pre[^>]*>(.*?)</pre>", page.read_text(), re.DOTALL)[1])
+    shown = html.unescape(re.search(r"Start commands</h4>\s*<pre[^>]*>(.*?)</pre>", page.read_text(), re.DOTALL)[1])
     assert "CREATE USER postgres" in shown
     for variable, position in yaml.safe_load((project / "store.yaml").read_text())["passwords"].items():
         line, column = map(int, position.split(":")[1:])

@@ -147,7 +147,7 @@ def test_a_console_stays_open_and_the_output_of_a_step_is_quoted(project: Path) 
         cluster.kill("n1")
         cluster.restart("n1")
         assert cluster.state("n1") == "up"
-        assert cluster.scripts.quote_steps() == snapshot("The step `echo Sure?` printed: Sure?. ")
+        assert cluster.scripts.quote_steps() == snapshot("The setup command `echo Sure?` printed: Sure?. ")
 
 
 def test_the_servers_of_one_script_are_written_as_lines_that_work(project: Path) -> None:

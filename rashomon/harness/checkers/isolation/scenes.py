@@ -18,12 +18,12 @@ class Scenes(Checker):
     """Reports the violations of the scenes that the option `scene_seconds` of `list-append` generates."""
 
     name = SCENES
-    question = "Did generated scenes of transactions satisfy the levels that an SQL cluster promises?"
+    question = "Did generated interleavings of transactions satisfy the levels that an SQL cluster promises?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         reports = [msgspec.convert(event["report"], SceneReport) for event in recorded_by_harness(history, SCENES)]
         if not reports:
-            return self._unknown("no scene was played: set `scene_seconds` of `list-append`")
+            return self._unknown("no interleaving was run: set `scene_seconds` of `list-append`")
         findings = [self._finding(proof) for report in reports for proof in report.proofs]
         has_doubt = any(report.doubt for report in reports)
         return CheckResult(

@@ -193,7 +193,7 @@ def full_store_result(history: Sequence[Event], has_violation: bool) -> CheckRes
     """Return the only result of a run whose store has evicted or refused ballast, or None."""
     if keys := vanished_keys(history):
         sentence = (
-            f"{counted(len(keys), 'acknowledged key')} of ballast, such as {keys[0]}, vanished before any fault. That is a "
+            f"{counted(len(keys), 'acknowledged key')} of filler data, such as {keys[0]}, vanished before any fault. That is a "
             "bug, unless the store evicts data by design. If it does, lower `ballast_mib`, or `explore.ballast_mib` in a search"
         )
         return CheckResult(Conditions.name, "unknown", sentence, unmet=BALLAST_KEPT)

@@ -136,11 +136,11 @@ def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:
         return
     if episodes := single_episodes(choice):
         middle = len(episodes) // 2
-        yield f"the last {len(episodes) - middle} of {len(episodes)} episodes", joined(*episodes[middle:])
-        yield f"the first {middle} of {len(episodes)} episodes", joined(*episodes[:middle])
+        yield f"the last {len(episodes) - middle} of {len(episodes)} fault sequences", joined(*episodes[middle:])
+        yield f"the first {middle} of {len(episodes)} fault sequences", joined(*episodes[:middle])
     faults = choice.faults
     if choice.ballast_mib:
-        yield "without ballast", choice.with_ballast(0)
+        yield "without filler data", choice.with_ballast(0)
     kinds = [_describe(item) for item in faults]
     for number, item in enumerate(faults if len(faults) <= _MAX_SINGLE_REMOVALS else ()):
         others = faults[:number] + faults[number + 1 :]

@@ -60,7 +60,7 @@ def joined(first: RunChoice, *others: RunChoice) -> RunChoice:
         seconds = round(later.seconds + delay, 2)
     if len(episodes) == 1:
         return first
-    rest = episodes[1].name if len(episodes) == 2 else f"{len(episodes) - 1} more episodes"
+    rest = episodes[1].name if len(episodes) == 2 else f"{len(episodes) - 1} more fault sequences"
     return replace(
         first, seconds=seconds, faults=faults, faults_name=f"{episodes[0].name}, then {rest}", episodes=episodes
     )

@@ -41,7 +41,7 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
 
 _MAY_BE_EVICTED = (
-    "Only ballast was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}` in a campaign."
+    "Only filler data was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}` in a campaign."
 )
 _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
 
@@ -100,7 +100,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     exchanges, steps = find_steps(history)
     reason = outcome.reason
     if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):
-        reason += f"; no request reached {missed} of the steps"
+        reason += f"; no request reached {missed} of the messages"
     return replace(outcome, reason=reason, exchanges=exchanges, step_findings=found)
 
 

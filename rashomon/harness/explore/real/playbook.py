@@ -103,7 +103,7 @@ FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]
 """The fault that loses a `request`, and the fault that loses a `response`."""
 DEFAULT_FAULTS = {fault for pattern in PATTERNS.values() for fault, _ in pattern.all_faults} | {*FAULT_BY_STEP.values()}
 """The faults that a search tries even if neither the campaign nor the description names them."""
-RANDOM_RUN = "random episodes"
+RANDOM_RUN = "random fault sequences"
 ONE_KEY = {"processes_per_key": 12}
 """The workload options with which all clients of a random run share their busy key."""
 

@@ -526,7 +526,7 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
     if saved.workload == FLOWS:  # its options only select what the user wrote
         faults = subject.step_faults(saved.workload_options) if saved.faults else []
         if saved.faults and not faults:
-            raise ValueError("the campaign does not allow faults at the steps of a flow")
+            raise ValueError("the campaign does not allow faults at the messages of a flow")
         return subject.with_flow(saved.workload_options, saved.seed, faults)
     allowances = Allowances(synced_setup=saved.allowances.synced_setup) if has_campaign_changed else saved.allowances
     subject = subject.allowing(allowances)
@@ -580,7 +580,7 @@ def _workload_options(name: str, options: dict[str, Any], subject: Subject) -> d
         chosen["value_kinds"] = options["value_kinds"]
     if BALLAST_MIB in options and not any(BALLAST_MIB in choice for choice in stated):
         if options[BALLAST_MIB] > subject.explore.ballast_mib:
-            raise ValueError("the campaign does not allow so much ballast")
+            raise ValueError("the campaign does not allow so much filler data")
         chosen[BALLAST_MIB] = options[BALLAST_MIB]
     closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
     added = subject.added_options(name, closest)

@@ -36,7 +36,7 @@ from rashomon.harness.explore.real.trials import Trial
 
 EARLIER_RESULTS = "earlier results"
 """The phase whose runs do not wait for their system's turn."""
-LAST_PHASE = "random episodes"
+LAST_PHASE = "random fault sequences"
 
 
 def is_ending(used: float, limit: float | None) -> bool:

@@ -344,7 +344,7 @@ class RealFinding(BaseModel):
         if not tried and self.reduction.tried and self.best.choice.episodes and not (self.isolation or self.points):
             runs = counted(self.reduction.tried, "run")
             phrase = (
-                f"{runs} with only some of its episodes did not reproduce it; the whole run has not been repeated yet"
+                f"{runs} with only some of its faults did not reproduce it; the whole run has not been repeated yet"
             )
         control = self.reduction.without_partial_writes
         if self.points and (self.best.choice.has_partial_writes or control == "shown"):
@@ -356,11 +356,11 @@ class RealFinding(BaseModel):
         if self.isolation.is_confirmed:
             return f"{phrase}; a run without faults did not show it"
         reason = {
-            "finished": ": no single step reproduced the finding",
+            "finished": ": no single message reproduced the finding",
             "shown by control": ": the finding also occurs without any fault",
             "inconclusive": ": the run without faults proved nothing",
         }.get(self.reduction.stage, " yet, which takes more runs")
-        return f"{phrase}; could not isolate the step{reason}"
+        return f"{phrase}; could not isolate the message{reason}"
 
     @property
     def is_reduced(self) -> bool:

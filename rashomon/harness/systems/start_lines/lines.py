@@ -67,12 +67,12 @@ class StartLine(DescriptionPart):
     )
     files_of: str = Field(
         default="",
-        description="For a step, an earlier replica such as `n1`, as part of which the step runs, for example to restart its "
-        "server. Later replicas do not see the changes of such a step.",
+        description="For a setup command, an earlier replica such as `n1`, as part of which it runs, for example "
+        "to restart its server. Later replicas do not see the changes of such a command.",
     )
     starts: str = Field(
         default="",
-        description="A replica such as `n1`, whose server an earlier step has stopped, and this line starts again.",
+        description="A replica such as `n1`, whose server an earlier command has stopped, and this line starts again.",
     )
     background: bool = Field(
         default=False,
@@ -186,7 +186,9 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
                 "only a replica is restarted: move this key to a line with `ports`", number, "restart"
             )
         if line.files_of and not line.is_step:
-            raise validation_error("only a step can use the files of a replica: remove this key", number, "files_of")
+            raise validation_error(
+                "only a setup command can use the files of a replica: remove this key", number, "files_of"
+            )
         if line.starts and (line.ports or line.shared_ports):
             raise validation_error("the replica's first line has its ports: remove them here", number, "starts")
         if line.background and not (line.ports or line.starts):

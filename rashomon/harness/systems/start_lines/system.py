@@ -56,7 +56,7 @@ class StartLinesSystem(ExternalSystem):
     def _problem_of_count(self, replicas: int) -> str | None:
         if replicas == self.replicas:
             return None
-        return f"{self.path.name} has start lines for {self.replicas} replicas, not {replicas}: change its `start`"
+        return f"{self.path.name} has start commands for {self.replicas} replicas, not {replicas}: change its `start`"
 
     def _kind_of(self, replica: str) -> ReplicaKind:
         return ReplicaKind(run=self.line_of(replica).run)

@@ -113,7 +113,7 @@ def test_a_record_that_is_lost_without_any_fault_is_not_blamed_on_a_step(tmp_pat
         tmp_path, "used", 2, APPLICATION.replace("list(items.values())", "list(items.values())[1:]")
     )
     assert code == 1, output
-    assert snapshot("could not isolate the step: the finding also occurs without any fault") in wording(output)
+    assert snapshot("could not isolate the message: the finding also occurs without any fault") in wording(output)
     assert "but lost:" not in output
     (campaign,) = trial.results.glob("plan/*-explore/finding-*.yaml")
     saved = yaml.safe_load(campaign.read_text())

@@ -46,7 +46,7 @@ def run(directory, behaviors, **keys):
 def test_a_correct_store_keeps_ballast_that_stays_out_of_the_history(tmp_path):
     assert run(tmp_path, "", **BALLAST)["verdict"] == "valid"
     history = next(tmp_path.rglob("history.jsonl")).read_text()
-    assert "2 MiB of ballast were written" in history
+    assert "2 MiB of filler data were written" in history
     assert max(len(line) for line in history.splitlines() if "ballast" in line) < 1000
 
 
@@ -58,8 +58,8 @@ def test_a_correct_store_keeps_ballast_that_stays_out_of_the_history(tmp_path):
         ("evicts", "unknown", "vanished before any fault"),
         ("evicts-later", "unknown", "vanished before any fault"),
         ("evicts-when-just-full", "valid", "linearizable"),
-        ("refuses", "unknown", "the store took no more data after 1 MiB of ballast"),
-        ("refuses-when-just-full", "unknown", "the store took no more data after 2 MiB of ballast"),
+        ("refuses", "unknown", "the store took no more data after 1 MiB of filler data"),
+        ("refuses-when-just-full", "unknown", "the store took no more data after 2 MiB of filler data"),
     ],
 )
 def test_only_damage_after_a_fault_is_a_violation(tmp_path, behavior, verdict, reason):

@@ -200,7 +200,7 @@ def test_a_weak_requirement_is_checked_with_the_fixed_scenes(postgresql):
     arguments = ["--seconds", "0", "--require", "read-committed=cursor-stability"]
     result = CliRunner().invoke(main, ["isolation", url(postgresql), *arguments])
     assert result.exit_code == 1, result.output
-    assert "cursor-stability, a fixed scene shows the anomaly `lost update`" in " ".join(result.output.split())
+    assert "cursor-stability, a fixed interleaving shows the anomaly `lost update`" in " ".join(result.output.split())
 
 
 @pytest.mark.long

@@ -127,7 +127,7 @@ def on_overlays(scratch: Path, *directories: Path) -> list[str]:
 @pytest.mark.parametrize(
     ("replicas", "machine"),
     [(RUN, "container"), (RUN, "without root"), (START, "usual")],
-    ids=["run in a container", "run without root", "start lines"],
+    ids=["run in a container", "run without root", "start commands"],
 )
 def test_a_command_reaches_only_the_replicas(trial, directories, monkeypatch, replicas, machine):
     monkeypatch.setenv("HOME", str(trial.folder))
