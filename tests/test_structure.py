@@ -99,7 +99,7 @@ LONG_FILES = {
 
 MAX_SYNTAX_NODES = 1_640_183
 MAX_WORD_LISTS = 231
-MAX_SYSTEM_MEMBERS = 111
+MAX_SYSTEM_MEMBERS = 59
 
 # Class names that are defined more than once, each time for the same concept.
 SHARED_CLASS_NAMES = {
@@ -145,7 +145,7 @@ def test_documentation_and_layout_do_not_count_toward_the_budget() -> None:
 def test_system_gets_no_further_members() -> None:
     members = [name for name in {*dir(System), *System.__annotations__} if not name.startswith("_")]
     assert len(members) <= MAX_SYSTEM_MEMBERS, (
-        "define a separate `typing.Protocol` for the new ability, and implement it only in the systems that have it"
+        "add a field to a record in `systems/traits.py`, or define a `typing.Protocol` as in `systems/abilities.py`"
     )
 
 

@@ -70,7 +70,7 @@ def table() -> str:
 def _cell(case: RunSpec, name: str, options: Mapping[str, Any]) -> str:
     fields = FAULTS[name].Options.model_fields
     variants = [variant for variant in _ONLY_CLIENT_LINKS if variant.keys() <= fields.keys()]
-    if variants and make_system(case.system.name).is_attached:
+    if variants and make_system(case.system.name).traits.is_attached:
         return "client links" if any(_is_supported(case, name, variant) for variant in variants) else "no"
     return "yes" if _is_supported(case, name, options) else "no"
 

@@ -259,7 +259,7 @@ def _describe(search: Search, number: int, files: Sequence[NamedFile]) -> Tested
 
 def _limits(plan: Plan) -> Iterator[str]:
     subject = plan.subject
-    if subject.system.is_attached:
+    if subject.system.traits.is_attached:
         yield "The cluster was already running, so faults affected only the links between clients and replicas."
     else:
         yield "The replicas of each run shared one machine, so they had one disk, and their links were fast between faults."

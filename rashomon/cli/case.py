@@ -48,7 +48,7 @@ _STEPS_LINE_SECONDS = 15.0
 def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
     """Print which faults are unavailable if local replicas cannot get separate network namespaces."""
     names = {case.system.name for case in cases if case.cluster_kind.runs_on_this_machine}
-    if not any(make_system(name).network_namespaces == "optional" for name in names):
+    if not any(make_system(name).traits.network_namespaces == "optional" for name in names):
         return
     from rashomon.harness.clusters.networks import (
         wire_process,  # unavailable on Windows, where simulated runs must still work

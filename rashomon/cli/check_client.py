@@ -70,7 +70,7 @@ def check_client_command(system: str, results: Path) -> None:
     if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
     reject_ignored_keys(name)
-    described = load_external_system(name)()
+    described = load_external_system(name)
     workload = default_workload(described, None)
     if problem := workload_rules(workload.name).problem_of_client_check(system):
         raise BadInput(problem)

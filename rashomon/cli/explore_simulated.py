@@ -146,7 +146,7 @@ def _default_keys(system: str) -> dict[str, Any]:
     """Return the campaign keys that describe the faults that a system is expected to tolerate."""
     if source_of(system).is_python_class:
         return promised_keys(system)
-    return {"faults": {"default faults": list(make_system(system).explored_faults or ())}}
+    return {"faults": {"default faults": list(make_system(system).case_defaults.explored_faults or ())}}
 
 
 def print_planned(cases: Sequence[RunSpec], seed: int | None, fields: JsonFields) -> None:

@@ -274,7 +274,7 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, may_try: bo
         echo(_NO_VERSION.format(name))
     try:
         with environment_with(client.variables):
-            print_review(load_external_system(str(path.resolve()))(), report, has_promoted)
+            print_review(load_external_system(str(path.resolve())), report, has_promoted)
     except BadInput as error:
         client.missing = client.missing or [visible(f"{error}.")]
     if client.missing:

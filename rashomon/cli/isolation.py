@@ -123,7 +123,7 @@ def isolation_command(
     out = console()
     levels: list[LevelResult] = []
     reports: list[SceneReport] = []
-    activity = f"{'connecting to' if database.is_attached else 'starting'} {title}"
+    activity = f"{'connecting to' if database.traits.is_attached else 'starting'} {title}"
     with LiveDisplay(out, lambda: Text(activity)) as display:
         try:
             with make_cluster("local", database.replicas or 1, database) as cluster, interruptible() as interrupt:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 if TYPE_CHECKING:
     from rashomon.harness.clusters.cluster import RealCluster
@@ -18,16 +18,12 @@ class KeptCluster(NamedTuple):
     copies_before_faults: int | None = None
     """The number of replicas that served reads at first. None if the cluster has had no fault."""
 
-    def adopt(self, system: type[ExternalSystem]) -> None:
-        """Replace the system of the draft. The client processes stay, and get the new options with each connection."""
-        draft = self.cluster.system
-        final = system()
-        options = {**final.client_kind.start_arguments(final.options.model_dump())[1], **final.client_options}
-        adopted = type(system.__name__, (system,), {"client_options": options})()
-        vars(adopted).update(vars(draft), options=final.options, ready_seconds=final.ready_seconds)
-        self.cluster.system = adopted
-        if not final.client_kind.setup_requests:  # they have been sent already
-            final.client_kind.prepare_cluster(self.cluster.serving_replicas, adopted.client, self.cluster.ready_seconds)
+    def adopt(self, system: ExternalSystem) -> None:
+        """Replace the system of the draft."""
+        system.take_over(cast("ExternalSystem", self.cluster.system))
+        self.cluster.system = system
+        if not system.client_kind.setup_requests:  # they have been sent already
+            system.client_kind.prepare_cluster(self.cluster.serving_replicas, system.client, self.cluster.ready_seconds)
 
 
 _kept: ContextVar[list[KeptCluster] | None] = ContextVar("kept", default=None)

@@ -109,7 +109,7 @@ def try_operations(system: ExternalSystem, cluster: RealCluster, probe: ServiceP
 
 def _workload_of_search(system: ExternalSystem, name: str) -> Workload:
     workload_class: type[Workload] = WORKLOADS[name]
-    deletes = declared_traits(workload_class, WorkloadTraits).delete_options if system.can_delete else {}
+    deletes = declared_traits(workload_class, WorkloadTraits).delete_options if system.case_defaults.can_delete else {}
     options = workload_options(system, Named(name=name, options=dict(deletes)))
     return workload_class(workload_class.Options.model_validate(options), 1, 0)
 
@@ -274,7 +274,7 @@ def try_in_runner(name: str) -> RestartReport:
     return try_restarts(load_external_system(name), print)
 
 
-def try_restarts(system: type[ExternalSystem], say: Callable[[str], None]) -> RestartReport:
+def try_restarts(system: ExternalSystem, say: Callable[[str], None]) -> RestartReport:
     """Stop one replica cleanly and start it again, then all, and then pause the leader.
 
     The trial continues on the `kept_cluster` if there is one. Raises `ClusterError` if the cluster does not start.
@@ -286,11 +286,11 @@ def try_restarts(system: type[ExternalSystem], say: Callable[[str], None]) -> Re
     return _try_on(system, None, say)
 
 
-def _try_on(system: type[ExternalSystem], kept: KeptCluster | None, say: Callable[[str], None]) -> RestartReport:
+def _try_on(system: ExternalSystem, kept: KeptCluster | None, say: Callable[[str], None]) -> RestartReport:
     """Raises `NotServing` if the earlier faults of a `kept` cluster may have spoiled the trial."""
     with _started(system, system.description, kept) as trial:
         report = RestartReport(write_error=trial.write_error)
-        report.healthy = try_operations(system(), trial.cluster, trial.probe)
+        report.healthy = try_operations(system, trial.cluster, trial.probe)
         report.failure = failure = _first_failure(trial, "restart")
         report.has_stopped_all = trial.result.restart_seconds is not None
         report.has_killed = any(shutdown.was_killed for shutdown in trial.shutdowns)
@@ -347,7 +347,7 @@ def _delays_in_reverse(description: Description, start_seconds: dict[str, float]
     return delays if gain_seconds >= _MIN_GAIN_SECONDS else {}
 
 
-def _can_start_together(system: type[ExternalSystem], delays: dict[int, float], healthy: ServiceLevel) -> bool:
+def _can_start_together(system: ExternalSystem, delays: dict[int, float], healthy: ServiceLevel) -> bool:
     """Try the order that is least likely to work, so that no run depends on the outcome of a race."""
     lines = [
         line.model_copy(update={"run": f"sleep {delays[index]:.1f} &&\n{line.run}"}) if index in delays else line
@@ -362,11 +362,11 @@ def _can_start_together(system: type[ExternalSystem], delays: dict[int, float], 
 
 @contextmanager
 def _started(
-    system: type[ExternalSystem], description: Description, kept: KeptCluster | None = None
+    system: ExternalSystem, description: Description, kept: KeptCluster | None = None
 ) -> Iterator[Measurement]:
-    """Yield the measurement of a cluster that has formed. Its system has a private class, because fixes change that."""
-    private = type(system.__name__, (system,), {"description": description})
-    cluster = kept.cluster if kept else make_cluster("local", private().detached_cluster(None, None)[1], private())
+    """Yield the measurement of a cluster that has formed. It has its own system, because fixes change the description."""
+    private = system.with_description(description)
+    cluster = kept.cluster if kept else make_cluster("local", private.detached_cluster(None, None)[1], private)
     progress = Progress()
     began = time.monotonic()
     with progress.shown(), cluster:
@@ -403,7 +403,7 @@ def _find_fix(
     trial: Measurement, failure: FailedRestart, has_stopped_all: bool, say: Callable[[str], None]
 ) -> RestartFix | None:
     cluster = trial.cluster
-    system = cast(type[ExternalSystem], type(cluster.system))
+    system = cast(ExternalSystem, cluster.system)
     original = system.description
     directories = {replica: cluster.host.paths(replica)[1] for replica in cluster.replicas}
     fixes = list(islice(possible_fixes(original, failure, directories), _MAX_FIXES))

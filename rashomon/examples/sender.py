@@ -24,12 +24,10 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import setup_requests
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE, base64_of
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.observed import ObservedResponse
-from rashomon.harness.systems.place import Place
 from rashomon.node.protocol import Outcome
 
 TIMEOUT_SECONDS = 2.0
@@ -57,15 +55,6 @@ class Attempt(NamedTuple):
         return f"{self.replica}: {self.response or self.outcome.error}"
 
 
-class _SystemOfDraft(ExternalSystem):
-    """The change to a draft's system: its port is not known yet."""
-
-    has_port: Callable[[str], bool]
-
-    def is_ready(self, place: Place) -> bool:
-        return self.has_port(place.replica)
-
-
 class ExampleSender:
     """Sends operations through the client that runs will use, so that a learned description behaves as it did here.
 
@@ -83,8 +72,8 @@ class ExampleSender:
 
     def __init__(self, draft: str, likely_ports: Sequence[Sequence[int]], may_use_any_port: bool) -> None:
         """`likely_ports` has the candidates for each replica, or for all, with the most likely port first."""
-        self._system = type("Draft", (_SystemOfDraft, load_external_system(draft)), {})()
-        self._system.has_port = self._find_port
+        self._system = load_external_system(draft)
+        self._system.ready_check = self._find_port
         self._cluster = make_cluster("local", self._system.detached_cluster(None, None)[1], self._system)
         self.replicas = self._cluster.replicas
         self._likely_ports = {
@@ -123,7 +112,7 @@ class ExampleSender:
 
     @property
     def can_inject_faults(self) -> bool:
-        return not self._system.is_attached
+        return not self._system.traits.is_attached
 
     @property
     def has_fixed_replicas(self) -> bool:
@@ -157,7 +146,7 @@ class ExampleSender:
         """Kill a replica, and restart it afterwards without waiting for it."""
         self._cluster.kill(replica)
         yield
-        self._system.has_port = lambda _: True
+        self._system.ready_check = lambda _: True
         with suppress(ClusterError):  # a run will report that the replica cannot start
             self._cluster.restart(replica)
 
@@ -344,7 +333,8 @@ class ExampleSender:
         others = sorted(set(listening) - set(likely), key=lambda port: abs(port - likely[0]))
         errors = []
         # A manual may show HTTPS for a server that starts without it. A running cluster gets no credential in the clear.
-        protocols = [True, False] if self._system.http.tls and self.can_inject_faults else [self.is_tls]
+        http = self._system.http
+        protocols = [True, False] if http and http.tls and self.can_inject_faults else [self.is_tls]
         for port, is_tls in product([*likely, *others], protocols):
             with closing(self._client({"port": port, "tls": is_tls})) as client:
                 try:

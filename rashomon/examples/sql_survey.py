@@ -19,7 +19,6 @@ from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.sql.client import LOGIN_REJECTED, call
 from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.node.protocol import Outcome
@@ -53,20 +52,11 @@ class SqlSurvey:
     """The options that avoid the statements which the product rejects."""
 
 
-class _SystemWithoutPorts(ExternalSystem):
-    """The change to a draft's system: it has no known ports, and so can neither be prepared nor checked."""
-
-    def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
-        pass
-
-    def status(self, place: Place) -> dict[str, Any] | None:
-        return {"role": None, "leader": None}
-
-
 def survey_cluster(draft: str, likely_ports: Sequence[int], secrets: Mapping[str, str]) -> SqlSurvey:
     """Start the cluster of a description, and examine it. Raises `BadInput` or `ClusterError`."""
     learn_secrets(secrets.values())
-    system = type("Draft", (_SystemWithoutPorts, load_external_system(draft)), {})()
+    system = load_external_system(draft)
+    system.can_use_client = False
     cluster = make_cluster("local", system.detached_cluster(None, None)[1], system)
     stated = ports_by_replica(system.description.start)
 

@@ -61,7 +61,6 @@ class FlowRules(WorkloadRules):
 
     def check_requirements(self, case: RunSpec) -> None:
         system = make_system(case.system.name)
-        system.check_recording()
         if system.http and system.http.recording:
             recording_of(cast(ExternalSystem, system))
 
@@ -179,7 +178,7 @@ def _problem_of_databases(case: RunSpec, system: System, flows: Mapping[str, Flo
 def _problem_of_commands(case: RunSpec, system: System, flows: Mapping[str, Flow]) -> str | None:
     for flow_name, flow in flows.items():
         for command in flow.commands:
-            if not system.runs_scripts:
+            if not system.traits.runs_scripts:
                 return f"the flow {flow_name} has a command, which needs `run` or `compose`: use requests instead"
             if problem := problem_of_place(command, case.replica_names, system.services(case.replicas)):
                 return f"a command of the flow {flow_name} cannot run: {problem}"

@@ -265,7 +265,7 @@ class OrderedReplicas(ReplicaSet):
             return condition()
 
         if not self._wait(is_met, self.ready_seconds):
-            log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines) or "nothing"
+            log = last_lines(self.host.end_of_log(replica), self.system.replica_traits.quoted_lines) or "nothing"
             raise ClusterError(
                 f"{replica} {problem} within {self.ready_seconds:g} s: {advice} in {self.system.title_for_people}, "
                 f"or raise `ready_seconds`; its log ends with: {log}",

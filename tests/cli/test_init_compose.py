@@ -429,7 +429,7 @@ def constant(name: str) -> Any:
     drivers = ("redis", "psycopg", "pymongo", "pymysql", "nats", "kazoo", "tarantool")
     kept = [node for node in module.body[: end + 1] if not ast.unparse(node).partition(" ")[2].startswith(drivers)]
     names: dict[str, Any] = {"__file__": "store_client.py"}
-    with patch.dict(os.environ, load_external_system("store.yaml")().client_variables):
+    with patch.dict(os.environ, load_external_system("store.yaml").client_variables):
         exec(compile(ast.Module(kept, []), "store_client.py", "exec"), names)
     return names[name]
 

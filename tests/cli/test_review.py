@@ -39,7 +39,7 @@ def describe(**keys: Any) -> Path:
 
 
 def rows(report: RestartReport | None, **keys: Any) -> list[str]:
-    return [" | ".join(row) for row in review_rows(load_external_system(str(describe(**keys)))(), report, False)]
+    return [" | ".join(row) for row in review_rows(load_external_system(str(describe(**keys))), report, False)]
 
 
 def test_only_what_the_trial_has_shown_is_measured() -> None:

@@ -224,4 +224,7 @@ def test_packet_faults_in_opposite_directions_add_up():
 
 def test_runs_follow_the_data_unless_every_message_is_a_request(tmp_path):
     (tmp_path / "trial.yaml").write_text("systems: [redis, raft]")
-    assert [system_of(case).sends_data_in_responses for case in load_campaign(tmp_path / "trial.yaml")] == [True, False]
+    assert [system_of(case).traits.sends_data_in_responses for case in load_campaign(tmp_path / "trial.yaml")] == [
+        True,
+        False,
+    ]

@@ -45,7 +45,8 @@ import rashomon
 from rashomon.cli.main import main
 from rashomon.harness.systems.external import ExternalSystem
 
-ExternalSystem.needs_client_check = False  # that would be a second run
+traits = ExternalSystem.traits.fget
+ExternalSystem.traits = property(lambda self: traits(self)._replace(needs_client_check=False))  # that would be a second run
 assert rashomon.check([{"f": "write", "value": 1, "call": 0, "return": 1}]).verdict == "valid"
 campaign = {"systems": "store.yaml", "replicas": 1, "duration_seconds": 1, "minimum_operations": 1}
 (run,) = rashomon.run(campaign).runs

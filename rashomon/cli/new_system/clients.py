@@ -242,7 +242,7 @@ def _edit(source: str, pattern: str, replacement: str) -> str:
     return source
 
 
-def _builtin_system(system: str) -> type[ExternalSystem]:
+def _builtin_system(system: str) -> ExternalSystem:
     return load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
 
 

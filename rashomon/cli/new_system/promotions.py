@@ -86,7 +86,7 @@ def check_promotions(path: Path, variables: Mapping[str, str]) -> list[str]:
     """Try the commands in the description at `path`, give each to the replica that it promotes, and return what to print."""
     try:
         with environment_with(variables):
-            system = load_external_system(str(path.resolve()))()
+            system = load_external_system(str(path.resolve()))
             keys, problems = try_commands(system)
     except (BadInput, ClusterError) as error:
         return [visible(f"The promotion could not be tried: {error}.")]

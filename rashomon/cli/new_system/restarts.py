@@ -40,7 +40,7 @@ def check_restarts(
     name = str(path.resolve())
     try:
         with environment_with(variables):
-            system = load_external_system(name)()
+            system = load_external_system(name)
             report = try_description(name)
     except (BadInput, ClusterError) as error:
         return None, [visible(f"The description could not be tried: {error}.")]

@@ -22,7 +22,7 @@ _TOLERATED_SHARE = 0.5
 
 
 def can_be_tried(system: ExternalSystem) -> bool:
-    return not system.is_attached and write_function(system) is not None
+    return not system.traits.is_attached and write_function(system) is not None
 
 
 def try_and_review(system: ExternalSystem) -> int:

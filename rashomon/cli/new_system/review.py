@@ -71,7 +71,7 @@ def review_rows(system: ExternalSystem, report: RestartReport | None, has_promot
         failing = [function for function, error in healthy.error_by_function.items() if error]
         value = f"no success: {', '.join(failing)}" if failing else ", ".join(sorted(healthy.error_by_function))
         rows.append(ReviewRow("operations", value, "measured", _client_key(system, "operations")))
-    if not system.is_attached:
+    if not system.traits.is_attached:
         rows += _times(system, report)
     if healthy and healthy.holders[1:] and report and not report.failure and rows[-1].subject != "failover":
         rows.append(ReviewRow("failover", "no leader was found", "measured", "measured.failover_seconds"))
@@ -89,7 +89,7 @@ def _process(system: ExternalSystem, replica: str, healthy: HealthyCluster | Non
     Likewise, a primary may be a proxy if no other process has returned the write.
     """
     description = system.description
-    port_key = "addresses" if system.is_attached else _client_key(system, "port")
+    port_key = "addresses" if system.traits.is_attached else _client_key(system, "port")
     role_keys = [] if description.run else ["routers", "without_clients"]
     is_measured = False
     if system.is_router(replica):
@@ -155,7 +155,7 @@ def _operator_commands(system: ExternalSystem, has_promoted: bool) -> Iterator[R
             yield ReviewRow("old primary", "rejoins by command", "declared", "rejoin")
         else:
             yield ReviewRow("old primary", "stays down", "assumed", "rejoin")
-    elif not system.is_attached:
+    elif not system.traits.is_attached:
         yield ReviewRow("promotion", "no command", "assumed", "promote")
 
 

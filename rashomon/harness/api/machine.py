@@ -69,7 +69,11 @@ def _require_docker(cases: Sequence[RunSpec], systems: Sequence[System]) -> None
 def _require_namespaces(case: RunSpec, system: System) -> None:
     from rashomon.harness.clusters.networks import wire_process  # unavailable on Windows, which can only simulate
 
-    if system.network_namespaces == "unused" or system.needs_docker or wire_process.why_no_namespaces() is None:
+    if (
+        system.traits.network_namespaces == "unused"
+        or system.traits.needs_docker
+        or wire_process.why_no_namespaces() is None
+    ):
         return
     try:  # the case was validated under the assumption that the machine allows namespaces
         check_fit(case, system, 0, 0)

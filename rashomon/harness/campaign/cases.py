@@ -486,10 +486,10 @@ def _count_replicas(entry: CampaignEntry, named: SystemSpec, system: System, *ke
         return len(entry.names)
     if 0 < len(entry.names) < entry.replicas:
         raise validation_error(f"`names` lists {len(entry.names)} of {entry.replicas} replicas: name them all", "names")
-    if system.default_parts and not is_stated:
-        return sum(system.default_parts.values())
-    if system.listed_replicas and not is_stated and system.replicas is None:
-        return system.listed_replicas
+    if system.case_defaults.default_parts and not is_stated:
+        return sum(system.case_defaults.default_parts.values())
+    if system.case_defaults.listed_replicas and not is_stated and system.replicas is None:
+        return system.case_defaults.listed_replicas
     number = system.replicas
     if number is None or entry.replicas == 1:
         return entry.replicas

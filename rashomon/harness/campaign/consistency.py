@@ -79,7 +79,10 @@ def suggest_eventual_consistency(case: RunSpec, anomalies: Collection[str]) -> s
         workload.eventual_checker or workload.eventual_workload
     )
     system = make_system(case.system.name)
-    if not (has_alternative and system.may_promise_less) or system.stale_seconds(case.system.options) == math.inf:
+    if (
+        not (has_alternative and system.case_defaults.may_promise_less)
+        or system.stale_seconds(case.system.options) == math.inf
+    ):
         return None
     other = "" if workload.eventual_checker else f", and use the workload {workload.eventual_workload!r}"
     return (

@@ -122,7 +122,7 @@ def default_workload(system: System, machine: str | None) -> Named:
     if system.http is not None and system.http.flow_names and system.http.operations.keys() <= {"role"}:
         return Named(name=FLOWS)
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
-    default = names[0] if names else system.default_workload
+    default = names[0] if names else system.case_defaults.default_workload
     methods = getattr(system, "methods", None)
     if methods is not None and not can_serve(system, default, methods):
         fitting = _workloads_by_fit(system, methods)
@@ -224,13 +224,13 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     client = system.client_interface
     defaults = dict(workload_class.defaults_for_client(client.methods) if client and client.methods else {})
     of_system = {
-        **system.workload_defaults,
+        **system.case_defaults.workload_defaults,
         **(client.workload_defaults(system.options.model_dump()) if client else {}),
     }
     defaults |= {name: value for name, value in of_system.items() if name in model.model_fields}
     if system.consistency in WEAK_MODELS:
         defaults |= workload_class.eventual_options
-    if "odd_values" in model.model_fields and not system.takes_odd_values:
+    if "odd_values" in model.model_fields and not system.case_defaults.takes_odd_values:
         defaults["odd_values"] = 0.0
     if client is not None and workload_class.machine:
         machine = MACHINES[workload_class.machine]
@@ -283,7 +283,7 @@ def options_for_search(case: RunSpec) -> dict[str, Any]:
         return {}
     if case.expected_anomalies and RESURRECTED_KEY not in (*case.expected_anomalies, *case.tolerated_anomalies):
         return {}
-    can_delete = system_of(case).can_delete
+    can_delete = system_of(case).case_defaults.can_delete
     return dict(options) if can_delete and can_check_deletes(case) else {}
 
 
@@ -303,7 +303,7 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
         stated = clients.model_fields_set
         fitted = client.fitted_load(clients.model_dump(), case.replicas)
         clients = clients.model_copy(update={key: value for key, value in fitted.items() if key not in stated})
-    if not system.redirects_to_leader and "mode" not in clients.model_fields_set:
+    if not system.traits.redirects_to_leader and "mode" not in clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
         return clients.model_copy(update={"mode": "leader" if has_leader and not has_routers(system) else "pinned"})
     return clients
@@ -367,13 +367,13 @@ def with_system_promises(case: RunSpec, system: System) -> Named:
     workload_class = WORKLOADS[case.workload.name]
     name = short_name(case.system.name)
     options = dict(workload.options)
-    if system.workload_defaults.get("single_queue") and not options.get("single_queue", True):
+    if system.case_defaults.workload_defaults.get("single_queue") and not options.get("single_queue", True):
         raise validation_error(f"the requests of {name} have no {{key}}: remove `single_queue`", "workloads")
     client = system.client_interface
     if options.get("sql_levels") and not (client and "sql_levels" in client.workload_defaults(case.system.options)):
         raise validation_error(f"{name} has no `sql` section: remove `sql_levels`", "workloads")
     for option in workload_class.options_from_system:
-        if system.needs_state_machine:
+        if system.traits.needs_state_machine:
             if options.get(option):
                 sentence = (
                     f"`{option}` describes an external system, but {name} runs a built-in state machine: remove it"

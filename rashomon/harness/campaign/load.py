@@ -216,7 +216,7 @@ def load_description(path: Path, overrides: Overrides) -> list[RunSpec]:
     """Return the cases of a campaign that names only the system description in `path`, and so has no faults."""
     (entry,) = campaign_entries(path)
     system = make_system(entry["systems"])
-    if not (system.replicas or system.listed_replicas or system.default_parts):
+    if not (system.replicas or system.case_defaults.listed_replicas or system.case_defaults.default_parts):
         entry["replicas"] = _REPLICAS_OF_DESCRIPTION
     try:
         return list(map(with_own_keys, parse_campaign(entry, path, overrides, is_generated=True)))

@@ -10,6 +10,7 @@ from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.abilities import OwnsResources, missing_for_upgrade
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.software import require_software
 from rashomon.harness.systems.system import System
@@ -33,14 +34,15 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
         check_upgrades(case)
         workload_rules(case.workload.name).check_requirements(case)
     for system in {case.system.name: system for case, system in systems}.values():
-        system.check_access()
+        if isinstance(system, OwnsResources):
+            system.check_access()
 
 
 def check_upgrades(case: RunSpec) -> None:
     """Raise `MissingAbility` if a fault would restart replicas with software that is not installed."""
     for planned in case.planned_faults:
         changes = make_fault(planned.fault, planned.options).changed_system_options
-        if changes and (missing := make_system(case.system.name, case.system.options).missing_for_upgrade(changes)):
+        if changes and (missing := missing_for_upgrade(make_system(case.system.name, case.system.options), changes)):
             raise MissingAbility(f"{planned.fault}: {missing}")
 
 

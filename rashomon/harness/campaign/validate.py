@@ -126,9 +126,11 @@ def _reject(problem: str | None, *key_path: str | int) -> None:
 
 def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a number of replicas, or names for them, that the system does not support, and a program that cannot start."""
-    if case.replicas > system.max_replicas:
-        raise validation_error(f"{case.replicas} replicas are too many: the limit is {system.max_replicas}", "replicas")
-    if case.names and not system.accepts_replica_names:
+    if case.replicas > system.traits.max_replicas:
+        raise validation_error(
+            f"{case.replicas} replicas are too many: the limit is {system.traits.max_replicas}", "replicas"
+        )
+    if case.names and not system.traits.accepts_replica_names:
         sentence = f"the replicas of {short_name(case.system.name)} are always named n1, n2 and so on: remove `names`"
         raise validation_error(sentence, "names")
     for name in case.names:
@@ -145,7 +147,7 @@ def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None
 
 def _check_opening(case: RunSpec, system: System) -> None:
     """Reject the settings that delay the workload, where they cannot work."""
-    if case.ballast_mib and (system.is_attached or case.cluster_kind.is_simulated):
+    if case.ballast_mib and (system.traits.is_attached or case.cluster_kind.is_simulated):
         sentence = (
             "`ballast_mib` needs real replicas that Rashomon starts: remove it for a simulated or running cluster"
         )
@@ -169,9 +171,9 @@ def _check_opening(case: RunSpec, system: System) -> None:
 
 
 def _check_parts(case: RunSpec, system: System) -> None:
-    if system.known_parts is None:
+    if system.traits.known_parts is None:
         return
-    usable = [part for part in system.known_parts if part != SPARE or system.changes_members]
+    usable = [part for part in system.traits.known_parts if part != SPARE or system.changes_members]
     for part in case.parts:
         if part not in (*usable, SPARE):
             sentence = f"{short_name(case.system.name)} has no part {part!r}, only {' and '.join(usable)}"
@@ -236,7 +238,7 @@ def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
     check_options(system.Options, "system", name, options, more=["bugs"])
     if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):
         raise validation_error("`bugs` is a list of names such as [sync-skipped]: see `rashomon list bugs`", "bugs")
-    if bugs and not system.accepts_seeded_bugs:
+    if bugs and not system.traits.accepts_seeded_bugs:
         raise validation_error(f"{name} has no seeded bugs: only built-in protocols have them", "bugs")
     try:
         if bugs:
@@ -364,7 +366,7 @@ def leaderless_systems(cases: Sequence[RunSpec], systems_by_name: Mapping[str, S
     return [
         short_name(name)
         for name in sorted(names)
-        if not systems_by_name[name].redirects_to_leader and systems_by_name[name].leader_role is None
+        if not systems_by_name[name].traits.redirects_to_leader and systems_by_name[name].leader_role is None
     ]
 
 
@@ -387,7 +389,7 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     if not case.machine:
         if system.client_interface is not None and workload.options.get("function") == "broadcast":
             raise validation_error("a client has no operation `broadcast`: remove the option `function`", *key_path)
-        if system.needs_state_machine:
+        if system.traits.needs_state_machine:
             methods = [f"`{function}`" for function in WORKLOADS[workload.name].client_functions]
             programs = ", or a program that speaks Maelstrom's protocol" if workload.name in MAELSTROM_WORKLOADS else ""
             sentence = (
@@ -435,7 +437,7 @@ def fault_context(case: RunSpec, system: System) -> RunContext:
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
     traits = fault_traits(choice.fault)
-    _reject(system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options), *key_path)
+    _reject(system.problem_of_fault(case, choice.fault, traits, choice.options), *key_path)
     fault_class = FAULTS[choice.fault]
     context = fault_context(case, system)
     _reject(fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context), *key_path)
@@ -451,13 +453,13 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
         problem = _step_problem(case, system, trigger)
     elif trigger.call and (reason := _point_problem(case, system, fault_context(case, system))):
         problem = reason
-    elif not system.can_be_watched:
+    elif not system.traits.can_be_watched:
         problem = (
             f"logs and files of {name} can't be watched: add a `run` script to its description, or use `at_seconds`"
         )
     elif not case.cluster_kind.has_local_processes:
         problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
-    elif trigger.file and system.needs_docker:
+    elif trigger.file and system.traits.needs_docker:
         problem = "files in containers can't be watched: use the key `log` to wait for a log line instead"
     elif trigger.file and not sys.platform.startswith("linux"):
         problem = "files can be watched only on Linux: use the key `log` to wait for a log line instead"
@@ -499,7 +501,7 @@ def _point_problem(case: RunSpec, system: System, context: RunContext) -> str | 
     stream, *others = case.nemesis.point_streams
     if case.cluster_kind.is_simulated or not case.cluster_kind.has_local_processes:
         return f"a {case.cluster} cluster has no crash points: use `cluster: local`"
-    if not system.can_be_watched:
+    if not system.traits.can_be_watched:
         return "crash points need replicas that Rashomon starts: use a description with `run` or `compose`"
     if problem := context.why_no_disk_errors():
         return f"crash points are unavailable, because {problem}"

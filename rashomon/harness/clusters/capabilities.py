@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 from rashomon.harness.errors import MissingAbility
+from rashomon.harness.systems.abilities import problem_of_upgrade
 from rashomon.harness.systems.interception import Interception, interception_for
 from rashomon.harness.systems.promotion_commands import can_promote
 from rashomon.harness.systems.system import System
@@ -48,8 +50,8 @@ def assuming_namespaces() -> Iterator[None]:
 
 def uses_network_namespaces(kind: str, system: System) -> bool:
     """Return whether each replica gets its own network namespace, in which faults can affect individual packets."""
-    if system.network_namespaces != "optional":
-        return system.network_namespaces == "required"
+    if system.traits.network_namespaces != "optional":
+        return system.traits.network_namespaces == "required"
     if not CLUSTER_KINDS[kind].runs_on_this_machine:
         return False
     if _assumes_namespaces.get():
@@ -80,7 +82,7 @@ def require_namespaces(system: System, name: str) -> None:
     """Raise `MissingAbility` if the system's replicas are local processes that need network namespaces, and this machine
     has none. `name` names the system in the message.
     """
-    if system.network_namespaces != "required" or system.is_attached or system.needs_docker:
+    if system.traits.network_namespaces != "required" or system.traits.is_attached or system.traits.needs_docker:
         return
     from rashomon.harness.clusters.networks import wire_process  # unavailable on Windows
 
@@ -101,41 +103,42 @@ def why_no_container_interception() -> str | None:
 def why_not_on_this_processor(system: System, faults: Mapping[str, Mapping[str, Any]]) -> str | None:
     """Return why this processor or kernel rules out one of the faults, which map names to options, or None."""
     needs = [interception_for(fault, options) for fault, options in faults.items()]
-    if system.needs_docker:
+    if system.traits.needs_docker:
         return why_no_container_interception() if any(needs) else None
     is_intercepted = any(need & (Interception.CLOCKS | Interception.DISK_CALLS) for need in needs)
     only_files = not any(Interception.CLOCKS in need for need in needs)
-    return why_no_call_server(only_files) if is_intercepted and system.has_program_clocks else None
+    return why_no_call_server(only_files) if is_intercepted and system.traits.has_program_clocks else None
 
 
 def run_context(
     kind: str, replicas: tuple[str, ...], system: System, name: str, parts: Mapping[str, str], hits_packets: bool
 ) -> RunContext:
     """Return the facts from which a fault decides whether a cluster supports it. `name` names the system in messages."""
+    traits = system.traits
     can_be_simulated = any(CLUSTER_KINDS[other].has_virtual_time for other in CLUSTER_KINDS.keys() & system.clusters)
     return RunContext(
         kind,
         replicas,
         name,
         system.leader_role,
-        system.has_clocks,
-        system.records_syncs,
+        traits.has_clocks,
+        traits.records_syncs,
         hits_packets,
-        system.is_attached,
+        traits.is_attached,
         parts,
         system.changes_members,
         system.roles,
-        can_be_simulated=can_be_simulated and not system.has_program_clocks,  # these would have the same limits there
-        runs_scripts=system.runs_scripts,
+        can_be_simulated=can_be_simulated and not traits.has_program_clocks,  # these would have the same limits there
+        runs_scripts=traits.runs_scripts,
         has_promote_command=can_promote(system),
         may_observe_roles=system.client_interface is not None,
         can_trace_writes=system.client_interface is not None,
-        has_containers=system.needs_docker,
-        problem_of_upgrade=system.problem_of_upgrade,
-        membership_requirements=system.membership_requirements,
-        has_program_clocks=system.has_program_clocks,
-        why_no_clock_shifts=why_no_container_interception if system.needs_docker else why_no_clock_shifts,
-        why_no_disk_errors=why_no_container_interception if system.needs_docker else why_no_disk_errors,
-        erases_own_data=system.begin_run_erases,
+        has_containers=system.traits.needs_docker,
+        problem_of_upgrade=partial(problem_of_upgrade, system),
+        membership_requirements=traits.membership_requirements,
+        has_program_clocks=traits.has_program_clocks,
+        why_no_clock_shifts=why_no_container_interception if system.traits.needs_docker else why_no_clock_shifts,
+        why_no_disk_errors=why_no_container_interception if system.traits.needs_docker else why_no_disk_errors,
+        erases_own_data=system.replica_traits.begin_run_erases,
         services=system.services(len(replicas)),
     )

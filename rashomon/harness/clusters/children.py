@@ -52,7 +52,8 @@ class Children:
         self.token = secrets.token_hex(16)
         """A secret that only the harness and the replicas know."""
         self._title = system.title_for_people
-        self._max_stored_bytes = None if detached else system.most_stored_bytes and system.most_stored_bytes * replicas
+        stored_bytes = system.replica_traits.most_stored_bytes
+        self._max_stored_bytes = None if detached else stored_bytes and stored_bytes * replicas
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._supervised: set[str] = set()
         self._record: ClusterRecord | None = None

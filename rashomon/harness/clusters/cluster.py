@@ -57,6 +57,7 @@ from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.scripts import ClusterScripts
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.files import MIN_FREE_BYTES
+from rashomon.harness.systems.abilities import OwnsResources, StartsWithMembers
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.routers import has_routers, is_backend
 from rashomon.harness.systems.system import Place, System
@@ -172,7 +173,8 @@ class RealCluster:
                 self._take_down()
 
     def _start_parts(self) -> None:
-        self.system.acquire_resources()
+        if isinstance(self.system, OwnsResources):
+            self.system.acquire_resources()
         self.host.open()
         self.network.open()
         if self.system.http and self.system.http.flow_names:
@@ -190,7 +192,7 @@ class RealCluster:
             self._replicas.start_all(places)
         self.network.connect()
         self._is_connected = True
-        if not self.system.needs_others:
+        if not self.system.replica_traits.needs_others:
             for replica in self.replicas:
                 self._replicas.wait_until_ready(replica)
 
@@ -238,7 +240,8 @@ class RealCluster:
                 self.network.close()
                 self.host.close()
             finally:
-                self.system.release_resources()  # the clients have ended, and hold no more locks
+                if isinstance(self.system, OwnsResources):
+                    self.system.release_resources()  # the clients have ended, and hold no more locks
 
     def repair(self) -> None:
         """Restore the replicas that a killed command has left behind to a healthy state, and leave them running."""
@@ -323,8 +326,9 @@ class RealCluster:
         health.require_first_start(self._replicas)
         self._replicas.forget_deaths()  # they belong to an earlier run
         self._membership.reset()
-        if self._replicas.has_run and not self.system.begin_run_erases:
-            self.system.found_again()
+        if self._replicas.has_run and not self.system.replica_traits.begin_run_erases:
+            if isinstance(self.system, StartsWithMembers):
+                self.system.found_again()
             self._replicas.start_all_empty()
 
     # Properties
@@ -378,7 +382,8 @@ class RealCluster:
 
     @property
     def functions_without_request_id(self) -> frozenset[str]:
-        return self.system.functions_without_request_id
+        client = self.system.client_interface
+        return client.functions_without_request_id if client else frozenset()
 
     # Clients
 

@@ -78,7 +78,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
             problem = _describe_problem(replicas, errors, roles, preparing)
             if (count := len(replicas.names)) > _MANY_REPLICAS:
                 problem += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
-            if replicas.system.runs_scripts:
+            if replicas.system.traits.runs_scripts:
                 problem += "; if it only needs more time, raise `ready_seconds`"
             raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {problem}")
         notices.report(partial(_describe_problem, replicas, errors, roles, preparing))

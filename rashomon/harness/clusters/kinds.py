@@ -49,7 +49,7 @@ ClusterFactory = Callable[[int, System, bool], RealCluster]
 
 def make_cluster(kind: str, replicas: int, system: System, detached: bool = False) -> RealCluster:
     """Create a `local` or `docker` cluster, without starting it. Raises `ClusterError` if such a cluster is not possible."""
-    if detached and system.network_namespaces == "optional" and CLUSTER_KINDS[kind].runs_on_this_machine:
+    if detached and system.traits.network_namespaces == "optional" and CLUSTER_KINDS[kind].runs_on_this_machine:
         # Use proxies, so that the user can reach the replicas from the normal network, for example with `curl`.
         return processes_behind_proxies(replicas, system, detached)
     return _factory_for(kind, system)(replicas, system, detached)
@@ -57,9 +57,9 @@ def make_cluster(kind: str, replicas: int, system: System, detached: bool = Fals
 
 def _factory_for(kind: str, system: System) -> ClusterFactory:
     if isinstance(system, ExternalSystem):
-        if system.is_attached and not all(system.addresses):
+        if system.traits.is_attached and not all(system.addresses):
             return running_without_links
-        if system.is_attached:
+        if system.traits.is_attached:
             return running_behind_proxies if wire_process.why_no_namespaces() else running_replicas
         if isinstance(system, StartLinesSystem):
             return cast(ClusterFactory, load_part(START_LINES_CLUSTER))

@@ -8,9 +8,10 @@ from contextlib import suppress
 from typing import Literal
 
 from rashomon.faults import timing
-from rashomon.faults.cluster import MemberChange
+from rashomon.faults.cluster import ClusterError, MemberChange
 from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.systems.abilities import Reconfigurable, StartsWithMembers
 from rashomon.harness.systems.member_changes import CHANGE_REQUEST_TIMEOUT_SECONDS, request_until_confirmed
 from rashomon.harness.systems.routers import is_backend
 from rashomon.node.protocol import SERVER, SPARE
@@ -63,6 +64,9 @@ class ClusterMembership:
             self._changing_members.release()
 
     def _change_members(self, f: Literal["join", "leave"], replica: str, deadline: float) -> MemberChange:
+        system = self._replicas.system
+        if not isinstance(system, Reconfigurable):
+            raise ClusterError(f"{system.title_for_people} does not support membership changes")
         change = MemberChange(f, replica)
         members = self.members()
         others = [other for other in self._replicas.names if other not in members]
@@ -73,13 +77,11 @@ class ClusterMembership:
                 while (seconds := deadline - timing.monotonic() - request.delay_seconds) > 0:
                     timing.sleep(request.delay_seconds)
                     place, other = self._replicas.places[request.replica], self._replicas.places[replica]
-                    outcome = self._replicas.system.change_members(
-                        place, f, other, min(seconds, CHANGE_REQUEST_TIMEOUT_SECONDS)
-                    )
+                    outcome = system.change_members(place, f, other, min(seconds, CHANGE_REQUEST_TIMEOUT_SECONDS))
                     request = requests.send(outcome)
             if change.outcome is None:
                 change.outcome = "failed"
-            elif self._replicas.system.starts_anew(
+            elif isinstance(system, StartsWithMembers) and system.starts_anew(
                 replica, self._members_after_join(replica, request.replica) if f == "join" else ()
             ):
                 self._replicas.restart_after_membership_change(replica)

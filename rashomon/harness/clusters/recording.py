@@ -20,6 +20,7 @@ from rashomon.harness.clusters.executables.packet_log import (
     read_entries,
     udp_packet,
 )
+from rashomon.harness.systems.abilities import Controllable
 from rashomon.harness.systems.system import Place, System
 from rashomon.node.message_log import parse_message_log
 
@@ -65,6 +66,8 @@ FinishRecording = Callable[[], RecordedTraffic]
 
 def record_in_replicas(system: System, places: Sequence[Place]) -> FinishRecording:
     """Have the replicas record their own messages, which become datagrams. Raises `ClusterError` if they cannot."""
+    if not isinstance(system, Controllable):
+        raise ClusterError("it does not pass through Rashomon's network")
     clocks = in_parallel(system.start_message_log, places)
     address_by_name = {place.replica: f"10.0.0.{number}" for number, place in enumerate(places, 1)}
 

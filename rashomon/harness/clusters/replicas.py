@@ -18,6 +18,7 @@ from rashomon.faults.timing import POLL_SECONDS, wait_until
 from rashomon.faults.traits import OptionsByName
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.waiting import WaitNotices
+from rashomon.harness.systems.abilities import Controllable, Upgradable
 from rashomon.harness.systems.death import Death, describe_death, last_lines
 from rashomon.harness.systems.promotion_commands import command_of
 from rashomon.harness.systems.routers import is_backend
@@ -27,7 +28,7 @@ from rashomon.harness.systems.upgrades import uses_option
 _READY_SECONDS = 20.0
 _READY_SECONDS_PER_REPLICA = 1.0  # extra time per replica, because all replicas start at once
 _RESTART_SECONDS = 5.0
-"""How long `restart` waits for a replica that may need other replicas to respond (`System.needs_others`). No fault can
+"""How long `restart` waits for a replica that may need other replicas to respond (`ReplicaTraits.needs_others`). No fault can
 affect the replica meanwhile, so a longer wait is left to `await_restarts`.
 """
 _SERVICE_RESTART_SECONDS = 15.0
@@ -121,7 +122,7 @@ class ReplicaSet:
     @property
     def are_new(self) -> bool:
         """Whether this cluster has started the replicas itself, and no run has begun yet."""
-        return not (self.has_run or self.host.outlives_run or self.system.is_attached)
+        return not (self.has_run or self.host.outlives_run or self.system.traits.is_attached)
 
     @property
     def leader_role(self) -> str | None:
@@ -230,12 +231,15 @@ class ReplicaSet:
         self.outsiders = self.fenced = frozenset()
 
     def runs_with(self, replica: str, options: OptionsByName) -> bool:
-        wanted = self.system.with_options(options).environment(self.places[replica])
+        wanted = self._system_with(options).environment(self.places[replica])
         measured = self.host.environment_of(replica)
         if any(measured.get(name) != wanted[name] for name in options):
             return False
         # A variable alone proves nothing: an earlier line or `prepare` may have chosen the program.
         return any(map(self._is_used, options)) or self.host.command_lines(replica) != self._old_commands.get(replica)
+
+    def _system_with(self, changes: OptionsByName) -> System:
+        return self.system.with_options(changes) if changes and isinstance(self.system, Upgradable) else self.system
 
     def _is_used(self, option: str) -> bool:
         """Return whether the script that starts some replica uses an option. Without scripts, options define the containers."""
@@ -340,7 +344,7 @@ class ReplicaSet:
         self._restarted_at[replica] = timing.monotonic()
         if self.promoted not in ("", replica) and command_of(self.system, "rejoin", replica):
             self.outsiders |= {replica}  # it may start in its original role
-        self.host.start(place, self.system.with_options(options) if options else self.system)
+        self.host.start(place, self._system_with(options))
         self._down_on_purpose.discard(replica)
         self._dead.discard(replica)
 
@@ -379,6 +383,10 @@ class ReplicaSet:
                 self.host.resume(replica)
 
     def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
+        if not isinstance(self.system, Controllable):
+            raise ClusterError(
+                f"cannot set the clock of {replica}: {self.system.title_for_people} does not support that"
+            )
         self._skewed.add(replica)
         self.system.set_clock(self.places[replica], offset_seconds, rate)
         if (offset_seconds, rate) == (0, 1):
@@ -392,10 +400,10 @@ class ReplicaSet:
             raise ClusterError(f"cannot wipe {replica} without the replica noticing: that needs `cluster: simulated`")
         with self._locks[replica]:
             # A replica must be up to erase its own data, so it may serve requests for a few more milliseconds.
-            if self.system.begin_run_erases and self.state(replica) != "up":
+            if self.system.replica_traits.begin_run_erases and self.state(replica) != "up":
                 self.kill(replica)
                 self.restart(replica)
-            result = self.system.erase(self.places[replica])
+            result = self.system.erase(self.places[replica]) if isinstance(self.system, Controllable) else None
             self.kill(replica)
             return result or self.host.empty(replica)
 
@@ -441,7 +449,7 @@ class ReplicaSet:
     def wait_until_ready(self, replica: str) -> None:
         """Wait until a replica is ready. Raises `ClusterError` if it exits.
 
-        A timeout is also an error, unless the system's replicas may depend on each other (`System.needs_others`). A
+        A timeout is also an error, unless the system's replicas may depend on each other (`ReplicaTraits.needs_others`). A
         replica that responds while `prepare` is running, as an embedded database does, is ready when that script ends.
         """
 
@@ -462,9 +470,9 @@ class ReplicaSet:
         if replica not in self.names:
             wait(lambda: self.status(replica) is not None, _SERVICE_RESTART_SECONDS, _HEALTH_POLL_SECONDS)
             return
-        seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
+        seconds = _RESTART_SECONDS if self.system.replica_traits.needs_others else self.ready_seconds
         if not wait(lambda: self.system.is_ready(self.places[replica]), seconds):
-            if not self.system.needs_others:
+            if not self.system.replica_traits.needs_others:
                 raise ClusterError(f"{replica} did not respond within {seconds:.0f} s: see its log", replica=replica)
         elif not is_prepared() and not wait(is_prepared, self.ready_seconds):
             raise self.slow_preparation(replica)
@@ -484,7 +492,7 @@ class ReplicaSet:
         )
 
     def _quote_log(self, replica: str) -> str:
-        log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
+        log = last_lines(self.host.end_of_log(replica), self.system.replica_traits.quoted_lines)
         return f"; the log of {replica} ends with: {log}" if log else ""
 
     # Deaths
@@ -567,7 +575,9 @@ class ReplicaSet:
         code = self.host.exit_code(replica)
         log = self.host.end_of_log(replica)
         system = self.system
-        death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
+        death = describe_death(
+            replica, code, log, system.replica_traits.harmless_exit_codes, system.replica_traits.quoted_lines
+        )
         if self._options_at_start.get(replica, {}) not in self._working_options:
             death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)
         if replica in self._restart_doubts and not death.doubt:

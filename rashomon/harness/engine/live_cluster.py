@@ -41,6 +41,7 @@ from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.engine.runtime import History, drive
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.fault_catalog import ignored_options, make_fault, with_implied_options
+from rashomon.harness.systems.abilities import missing_for_upgrade, problem_of_upgrade
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads.client_process import Task
 from rashomon.node.registry import UnknownName
@@ -116,11 +117,11 @@ class LiveCluster:
             lacks_sync_tracing=system.client_interface is not None and not system.is_traced,
             is_running=True,
             problem_of_upgrade=lambda changes: (
-                system.problem_of_upgrade(changes) or system.missing_for_upgrade(changes)
+                problem_of_upgrade(system, changes) or missing_for_upgrade(system, changes)
             ),
-            can_restore_members=system.can_restore_members,
+            can_restore_members=system.traits.can_restore_members,
         )
-        return cls(cluster, context, history, seed, system.sends_data_in_responses)
+        return cls(cluster, context, history, seed, system.traits.sends_data_in_responses)
 
     # Replicas
 

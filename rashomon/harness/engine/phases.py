@@ -172,7 +172,7 @@ class Phases:
             delays_retries=not spec.require,
             functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
             recognizes_refusals=spec.requests_may_be_wrong,
-            redirects_to_leader=system.redirects_to_leader,
+            redirects_to_leader=system.traits.redirects_to_leader,
             is_cluster_gone=self._have_exited_after_recovery,
             has_ballast=spec.ballast_mib > 0,
             doubts_empty_deletes=system.client_interface is not None and system.consistency in WEAK_MODELS,
@@ -202,7 +202,7 @@ class Phases:
             self.clients.lock_holders,
             # In a search, a replica that restarts into a partition, or with a skewed clock, is worth exploring.
             avoids_stopped_replicas=not spec.is_randomized,
-            follows_data=system.sends_data_in_responses,
+            follows_data=system.traits.sends_data_in_responses,
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))

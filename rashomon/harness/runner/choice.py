@@ -27,7 +27,7 @@ def runner_for_systems(
         described = {name: make_system(name) for name in dict.fromkeys(names) if source_of(name).copied_file}
     except BadInput:  # the test reports it
         return None
-    projects = {name: cast("ComposeSystem", system) for name, system in described.items() if system.needs_docker}
+    projects = {name: cast("ComposeSystem", system) for name, system in described.items() if system.traits.needs_docker}
     if not projects:
         return None
     from rashomon.harness.clusters.placement import compose_placement

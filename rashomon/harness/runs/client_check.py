@@ -239,7 +239,7 @@ class ClientCheck:
         """
         workloads = None if workload is None else _stated_workloads(workload)
         cluster: Literal["simulated"] | None = "simulated" if in_virtual_time else None
-        campaign = _EMBEDDED_CAMPAIGN if make_system(system).is_embedded else _CAMPAIGN
+        campaign = _EMBEDDED_CAMPAIGN if make_system(system).traits.is_embedded else _CAMPAIGN
         data = read_document(campaign).data
         checks = {**data.get("checks", {}), **(_weaker_checks(workload, cases) if workload else {})}
         overrides = Overrides(systems=[system], workloads=workloads, cluster=cluster)
@@ -361,7 +361,7 @@ def _needs_check(case: RunSpec) -> bool:
     system = make_system(case.system.name)
     return (
         system.client_interface is not None
-        and system.needs_client_check
+        and system.traits.needs_client_check
         and not workload_rules(case.workload.name).problem_of_client_check(case.system.name)
     )
 

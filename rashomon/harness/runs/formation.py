@@ -98,7 +98,7 @@ class Formation:
         leaders = cluster.backends if cluster.routers else self.roles.possible_leaders
         may_be_application = cluster.services.may_be_application and not cluster.leader_role and len(leaders) > 1
         has_no_roles = not cluster.leader_role if cluster.routers else len(cluster.serving_replicas) == 1
-        if has_no_roles or cluster.system.is_attached or may_be_application:
+        if has_no_roles or cluster.system.traits.is_attached or may_be_application:
             return
         text = f"the replicas that may have taken writes before the first fault: {', '.join(leaders)}"
         if auxiliaries := sorted(self.roles.auxiliaries):

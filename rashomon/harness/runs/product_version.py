@@ -52,8 +52,7 @@ def product_versions(spec: RunSpec) -> dict[str, str]:
     """Run the `version` command, and return its line and the programs. An entry that is unknown is left out."""
     if (path := source_of(spec.system.name).copied_file) is None:
         return {}
-    system_class = load_external_system(str(path))
-    system = system_class(system_class.Options.model_validate(spec.system.options))
+    system = load_external_system(str(path), spec.system.options)
     description = system.description
     here = system.path.parent
     variables = {**system.option_variables, "HERE": str(here), "PYTHON": description.python_in(here) or sys.executable}

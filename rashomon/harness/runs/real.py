@@ -75,6 +75,7 @@ from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWat
 from rashomon.harness.scenes.levels import OVERTIME_FACTOR, required_levels
 from rashomon.harness.scenes.search import find_venue, search_levels
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.abilities import describe_lost_resources
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.interception import interceptions_of
 from rashomon.harness.systems.own_errors import INTERRUPTED_CALL, describe_own_error
@@ -145,7 +146,7 @@ class RealRun:
             disks.synced_names = tuple(spec.accepted_files if spec.synced_files is None else spec.synced_files)
             if system.client_interface is not None:
                 disks.restart_archive = self.record.restart_archive
-        if system.runs_scripts:
+        if system.traits.runs_scripts:
             cluster.scripts.interrupt = self.interrupt
         with rescuing_logs_to(self.directory / "logs"), cluster:
             self.record.proxy = cluster.network.proxy_server
@@ -159,7 +160,7 @@ class RealRun:
                     cluster.host.check_helpers()
                 if shared := system.shared_by_clients():
                     history.append(shared_state(shared))
-                if system.roles_come_from_client:
+                if system.traits.roles_come_from_client:
                     self._note_leaders()
                 for note in cluster.host.notes():
                     self.record.note(note)
@@ -208,7 +209,7 @@ class RealRun:
             return self._has_new_violation(watch) or any(stream.lacks_points() for stream in point_streams)
 
         def have_all_exited() -> bool:
-            return death.is_set() and not system.is_embedded and cluster.have_all_exited()
+            return death.is_set() and not system.traits.is_embedded and cluster.have_all_exited()
 
         def is_enough() -> bool:
             if may_end_points and death.is_set():
@@ -261,7 +262,7 @@ class RealRun:
                     phases.run([*triggered_streams(spec, cluster, history), *(stream.run for stream in point_streams)])
             callers_observer.stop()  # the following probes are not part of the workload
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
-                if not system.is_embedded and (requests := cluster.max_requests()) is not None:
+                if not system.traits.is_embedded and (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
                 for event in chain(
                     formation.events() if formation else (), self._probe_client(cluster, system, phases, watch)
@@ -325,7 +326,7 @@ class RealRun:
         errors = list(cluster.host.own_errors)
         if system.expects_disk_faults:
             errors.append(INTERRUPTED_CALL)
-        problem = describe_own_error(self.directory / "logs", errors) or system.describe_lost_resources()
+        problem = describe_own_error(self.directory / "logs", errors) or describe_lost_resources(system)
         if not problem and system.expects_disk_faults:
             problem = _interruption_in_log_files(cluster)
         if problem:
@@ -450,7 +451,7 @@ def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> 
     not needed in a scenario, which names the replica of each operation.
     """
     wants_leader = spec.clients.mode == "leader" and spec.scenario is None
-    return wants_leader and not system.redirects_to_leader and cluster.leader_role is not None
+    return wants_leader and not system.traits.redirects_to_leader and cluster.leader_role is not None
 
 
 def _interruption_in_log_files(cluster: RealCluster) -> str | None:

@@ -14,7 +14,7 @@ import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from http.client import HTTPException, HTTPResponse, IncompleteRead
-from typing import Any, ClassVar, Literal, Never
+from typing import Any, Literal, Never
 from urllib.parse import urlsplit
 
 import requests
@@ -33,6 +33,7 @@ from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.control_port import DeadlineSocket, read_status, send_control_request
 from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect, Environment
 from rashomon.harness.systems.system import Place, System, http_ping
+from rashomon.harness.systems.traits import CaseDefaults, ReplicaTraits, SystemTraits
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
@@ -55,22 +56,18 @@ detected too.
 class BuiltinReplicas(System):
     """Replicas that run a built-in protocol or a user-defined `Protocol`."""
 
-    clusters: ClassVar[tuple[str, ...]] = ("local", "docker", "simulated")
-    takes_odd_values: ClassVar[bool] = True
-    has_clocks: ClassVar[bool] = True
-    records_syncs: ClassVar[bool] = True
-    harness_files = ("acts.jsonl", "synced", "lock", "provision.json", *MESSAGE_LOG_FILES)
-    harmless_exit_codes: ClassVar[Mapping[int, str]] = {
-        EXIT_BAD_INPUT: "it could not use its port or its directory",
-        EXIT_CORRUPT: "its journal was corrupted externally",
-        EXIT_JOURNAL_FAILED: "its disk failed",
-    }
-    begin_run_erases: ClassVar[bool] = True
-    needs_state_machine = True
-    sends_data_in_responses = False
-    network_namespaces = "optional"
-    # The journal is regularly compacted into a snapshot, and the action log has a size limit.
-    most_stored_bytes = 512 * 1024**2
+    clusters = ("local", "docker", "simulated")
+    replica_traits = ReplicaTraits(
+        begin_run_erases=True,
+        harness_files=("acts.jsonl", "synced", "lock", "provision.json", *MESSAGE_LOG_FILES),
+        # The journal is regularly compacted into a snapshot, and the action log has a size limit.
+        most_stored_bytes=512 * 1024**2,
+        harmless_exit_codes={
+            EXIT_BAD_INPUT: "it could not use its port or its directory",
+            EXIT_CORRUPT: "its journal was corrupted externally",
+            EXIT_JOURNAL_FAILED: "its disk failed",
+        },
+    )
 
     def __init__(
         self, protocol: str, options: OptionsByName | None = None, machine: str = "kv", bugs: Sequence[str] = ()
@@ -85,8 +82,7 @@ class BuiltinReplicas(System):
         self.Options = self.protocol.Options
         self.roles = self.protocol.roles
         self.leader_role = self.protocol.leader_role
-        self.changes_members = self.can_restore_members = self.protocol.changes_members
-        self.known_parts = self.protocol.known_parts
+        self.changes_members = self.protocol.changes_members
         self.recognizes_repetitions = self.protocol.recognizes_repetitions
         self.name = protocol
         self._settings = {
@@ -104,6 +100,25 @@ class BuiltinReplicas(System):
         self._run: str | None = None
 
     @property
+    def traits(self) -> SystemTraits:
+        return SystemTraits(
+            known_parts=self.protocol.known_parts,
+            needs_state_machine=True,
+            network_namespaces="optional",
+            has_clocks=True,
+            records_syncs=True,
+            can_restore_members=self.changes_members,
+            sends_data_in_responses=False,
+        )
+
+    @property
+    def case_defaults(self) -> CaseDefaults:
+        # A user's protocol has to list `delete` in `machines`, because it may handle each function by its name.
+        is_known = self.name in PROTOCOLS.paths or self.protocol.machines is not None
+        can_delete = is_known and not self.unsupported_reason(KeyValue, [DELETE])
+        return CaseDefaults(can_delete=can_delete, takes_odd_values=True)
+
+    @property
     def has_own_client(self) -> bool:
         return False
 
@@ -117,12 +132,6 @@ class BuiltinReplicas(System):
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         return self.protocol.unsupported_reason(machine, functions)
-
-    @property
-    def can_delete(self) -> bool:  # type: ignore[override]
-        """A user's protocol has to list `delete` in `machines`, because it may handle each function by its name."""
-        is_known = self.name in PROTOCOLS.paths or self.protocol.machines is not None
-        return is_known and not self.unsupported_reason(KeyValue, [DELETE])
 
     def isolation_level(self, options: OptionsByName) -> str:
         level = ConsistencyLevel.parse(self.protocol.consistency)

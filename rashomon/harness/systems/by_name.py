@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from copy import copy
-from typing import Any
 
 from rashomon.faults.traits import OptionsByName
 from rashomon.harness.database_url import is_database_url
@@ -29,7 +28,13 @@ def make_system(
     Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
     options.
     """
-    system_class = _find_class(name)
+    if is_database_url(name):
+        from rashomon.harness.systems.database import DatabaseSystem  # imports the workloads
+
+        return DatabaseSystem(name, options)
+    if is_description_path(name):
+        return load_external_system(name, options)
+    system_class = load_part(PROGRAMS_EXTENSION.system) if name == MAELSTROM else PROTOCOLS[name]
     if isinstance(system_class, type) and issubclass(system_class, System):
         system: System = system_class(system_class.Options.model_validate(options or {}))
         return system
@@ -47,13 +52,3 @@ def with_consistency(system: System, consistency: str | None) -> System:
         system = copy(system)
         system.consistency = consistency
     return system
-
-
-def _find_class(name: str) -> Any:
-    if name == MAELSTROM:
-        return load_part(PROGRAMS_EXTENSION.system)
-    if is_database_url(name):
-        from rashomon.harness.systems.database import load_database  # imports the workloads
-
-        return load_database(name)
-    return load_external_system(name) if is_description_path(name) else PROTOCOLS[name]

@@ -14,25 +14,28 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import Annotated, Any, ClassVar, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 from pydantic import BeforeValidator, create_model
 
-from rashomon.harness.database_url import DatabaseUrl, parse_url, short_url
+from rashomon.faults.traits import FaultTraits, OptionsByName
+from rashomon.harness.database_url import parse_url, short_url
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import python_path
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.history.values import show
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.database_driver import DatabaseEndpoint, DatabaseFailure, load_driver
 from rashomon.harness.systems.description import Description
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem, LoadedDescription
 from rashomon.harness.systems.external_loader import BadDescription
 from rashomon.harness.systems.software import DRIVERS, Software, require_software
 from rashomon.harness.systems.sql.description import spell_level
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.systems.table_keeper import TableKeeper
+from rashomon.harness.systems.traits import SystemTraits
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 
 _log = logging.getLogger(__name__)
@@ -73,24 +76,35 @@ _KINDS = {
 
 
 class DatabaseSystem(ExternalSystem):
-    """The base class of databases that are named by URL. `load_database` creates a subclass for each URL."""
-
-    url: ClassVar[DatabaseUrl]
-    kind: ClassVar[_DatabaseKind]
-
-    methods = frozenset(("connect", TRANSACTION, "close"))
-    client_class = None
-    replicas = 1
-    is_attached = True
-    begin_run_erases = True
-    can_be_watched = False
-    needs_client_check = False
-    membership_requirements = ""
+    """A database that is named by its URL."""
 
     has_links = True
     """False lets the clients connect directly, which is faster, but rules out faults."""
     _table = ""
     _keeper: TableKeeper | None = None
+
+    def __init__(self, name: str, options: OptionsByName | None = None) -> None:
+        """Does not connect. Raises `BadDescription` if the URL is invalid."""
+        try:
+            self.url = parse_url(name)
+        except BadInput as error:
+            raise BadDescription(str(error)) from None
+        self.kind = kind = _KINDS[self.url.scheme]
+        # The value becomes part of a statement, so only the known settings are accepted.
+        setting: Any = Annotated[Literal[kind.settings], BeforeValidator(spell_level)]
+        model = create_model("Options", __base__=SystemOptions, isolation=(setting, kind.default_setting))
+        client = ClassClient(BUILTIN_SYSTEMS_DIRECTORY, kind.client, None)
+        client.client_name = f"the client for {self.title_for_people}"
+        client.methods = frozenset(("connect", TRANSACTION, "close"))
+        path = BUILTIN_SYSTEMS_DIRECTORY / kind.client.partition(":")[0]
+        description = Description(client=kind.client, addresses=["n1"], levels={**kind.levels}, ready_seconds=15)
+        super().__init__(
+            LoadedDescription(path, description, model, client, replicas=1), model.model_validate(options or {})
+        )
+
+    @property
+    def traits(self) -> SystemTraits:
+        return super().traits._replace(needs_client_check=False, membership_requirements="")
 
     @property
     def title_for_people(self) -> str:
@@ -114,8 +128,7 @@ class DatabaseSystem(ExternalSystem):
         *others, last = sorted(name for name in default_candidates() if WORKLOADS[name].has_transactions())
         return f"a database URL works only with the transaction workloads {', '.join(others)} and {last}, not with {workload}"
 
-    @property
-    def problem_of_faults(self) -> str | None:
+    def problem_of_fault(self, case: RunSpec, name: str, traits: FaultTraits, options: OptionsByName) -> str | None:
         if self.url.scheme == "sqlite":
             return "SQLite is a file without a server or a network, so no fault can affect it: remove the faults"
         hosts = [host for host, _ in self.url.servers] + [self.url.parameters.get("host", "")]
@@ -213,29 +226,6 @@ class DatabaseSystem(ExternalSystem):
             warning = f"{self._leftover_warning}: {reason}"
             _log.info("%s", warning)  # for harness.log
             print(f"rashomon: {warning}", file=sys.stderr)  # whatever else goes wrong, the user has to see this
-
-
-def load_database(name: str) -> type[DatabaseSystem]:
-    """Return a `System` subclass for a database URL, without connecting. Raises `BadDescription` if the URL is invalid."""
-    try:
-        url = parse_url(name)
-    except BadInput as error:
-        raise BadDescription(str(error)) from None
-    kind = _KINDS[url.scheme]
-    # The value becomes part of a statement, so only the known settings are accepted.
-    setting: Any = Annotated[Literal[kind.settings], BeforeValidator(spell_level)]
-    client = ClassClient(BUILTIN_SYSTEMS_DIRECTORY, kind.client, None)
-    client.client_name = f"the client for {short_url(str(url))}"
-    client.methods = DatabaseSystem.methods
-    members = {
-        "client_kind": client,
-        "url": url,
-        "kind": kind,
-        "path": BUILTIN_SYSTEMS_DIRECTORY / kind.client.partition(":")[0],
-        "description": Description(client=kind.client, addresses=["n1"], levels={**kind.levels}, ready_seconds=15),
-        "Options": create_model("Options", __base__=SystemOptions, isolation=(setting, kind.default_setting)),
-    }
-    return type(url.scheme, (DatabaseSystem,), members)
 
 
 def url_drivers() -> list[tuple[str, Software]]:

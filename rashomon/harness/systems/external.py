@@ -28,13 +28,14 @@ connects the harness to the client class.
 
 from __future__ import annotations
 
+import copy
 import json
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal, NamedTuple, Self
 
 from pydantic import BaseModel
 
@@ -48,28 +49,35 @@ from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.spec.run import RunSpec, assign_parts
+from rashomon.harness.systems.abilities import describe_fixed_options
 from rashomon.harness.systems.assertion import problem_of_assertions
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.executables.templates import as_text
 from rashomon.harness.systems.external_client import ExternalClient
+from rashomon.harness.systems.measured import Measured
 from rashomon.harness.systems.own_errors import hint_for_private_files
 from rashomon.harness.systems.place import PING_SECONDS, Environment, Place, ProgramEnded, Programs, RunClients
+from rashomon.harness.systems.promotion_commands import OperatorCommand
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.sql.description import ALL_LEVELS
 from rashomon.harness.systems.system import HARNESS, System
+from rashomon.harness.systems.traits import CaseDefaults, ReplicaTraits, SystemTraits
 from rashomon.harness.systems.upgrades import missing_program, problem_of_changes, problem_of_early_use
 from rashomon.harness.text import join_names
 from rashomon.node.machine import Machine
-from rashomon.node.protocol import SPARE, Outcome
+from rashomon.node.protocol import SERVER, SPARE, Outcome
 
 _FIRST_PAGE_SECONDS = 30.0
 """An application may migrate its database during its first request, which a second request must not overlap."""
 BUILTIN_SYSTEMS_DIRECTORY = (PACKAGE_DIRECTORY / "systems").resolve()
 _TRACING_SLOWDOWN = 2
+_FOR_MEMBERSHIP = (
+    "a description with `run`, and a client class with the methods `members()`, `join(name)` and `leave(name)`"
+)
 
 _IDLE = "while sleep 60; do :; done"
 """The shell script that a replica runs while it is not a member of the cluster."""
@@ -77,18 +85,24 @@ _EXIT_NOT_FOUND = 127
 """The exit code with which a shell, or `executables/inside.py`, reports that a program does not exist."""
 
 
-class ExternalSystem(System):
-    """The base class of all external systems. `load_external_system` creates a subclass for each description file."""
+class LoadedDescription(NamedTuple):
+    """A description with the results of checking it. The systems of all runs share it, and never change it."""
 
-    path: ClassVar[Path]
-    description: ClassVar[Description]
-    methods: ClassVar[frozenset[str] | None]
-    """The methods of the client class, or None if they cannot be determined without importing the class."""
-    client_kind: ClassVar[ClientInterface]
-    client_class: ClassVar[ClientClass | None]
+    path: Path
+    description: Description
+    Options: type[BaseModel]
+    client: ClientInterface
+    client_class: ClientClass | None = None
     """The result of parsing the client's source file, or None if the description has another kind of client."""
+    replicas: int | None = None
+    """The number of replicas, if the description or its compose file determines it."""
+    workload_defaults: OptionsByName = {}
+    survived_faults: Sequence[tuple[str, OptionsByName]] = ()
 
-    routers: tuple[str, ...] = ()
+
+class ExternalSystem(System):
+    """A system that follows a description. `load_external_system` creates an instance for each run."""
+
     socket_path: Path | None = None
     """The Unix socket on which `executables/clients.py` serves the workload's clients. Set when the cluster starts."""
     status_socket_path: Path | None = None
@@ -97,29 +111,123 @@ class ExternalSystem(System):
     """
     run_name = ""
     """Part of each request ID, so that no run repeats those of another."""
-    quoted_lines = 3
-    needs_others = True
-    accepts_seeded_bugs = False
-    redirects_to_leader = False
-    roles_come_from_client = True
-    network_namespaces = "required"
-    membership_requirements = (
-        "a description with `run`, and a client class with the methods `members()`, `join(name)` and `leave(name)`"
-    )
     key_prefix: str = ""
     """A prefix for all keys sent to the system, which protects existing data in an already running cluster. The history
     records keys without the prefix.
     """
+    ready_check: Callable[[str], bool] | None = None
+    """Replaces the readiness check of a replica, while `rashomon init` looks for the ports of a draft."""
+    can_use_client = True
+    """False for a draft whose client knows no ports, so that its replicas can neither be prepared nor asked for a status."""
+    _adopted_options: OptionsByName = {}
+    """The options of the client class, if its processes were started with other options. See `take_over`."""
 
-    def __init__(self, options: BaseModel | None = None) -> None:
+    def __init__(self, loaded: LoadedDescription, options: BaseModel | None = None) -> None:
+        self.loaded = loaded
+        self.path = loaded.path
+        self.description = description = loaded.description
+        self.client_kind = loaded.client
+        self.client_class = loaded.client_class
+        self.methods = loaded.client.methods
+        """The methods of the client class, or None if they cannot be determined without importing the class."""
+        self.Options = loaded.Options
         super().__init__(options)
+
+        # A user's subclass of `System` may assign these, so they cannot be properties.
+        self.replicas = loaded.replicas
+        self.consistency = description.consistency
+        self.leader_role = description.leader_name
+        self.http = description.http
+        self.assertions = description.assertions
+        self.maintenance = description.maintenance
+        self.record_name = description.record_name
+        self.search_options = description.search_options
+        self.cluster_scripts = description.cluster_scripts
+        self.changes_members = bool(description.run) and {"members", "join", "leave"}.issubset(self.methods or ())
+        needs_real_time = description.role_port or description.routers or not loaded.client.runs_in_virtual_time
+        if (description.run or description.kinds) and not needs_real_time:
+            self.clusters = ("local", "simulated")
+
         self._members_at_start: dict[str, Sequence[str]] = {}
         """For each replica that has joined or left during the run: the member list at the time of its join, or an empty
         list if the replica has left.
         """
         self.ready_seconds = self._untraced_ready_seconds
-        self.parts = assign_parts(sum(self.default_parts.values()), self.default_parts)
+        self.parts = assign_parts(sum(self._count_by_kind.values()), self._count_by_kind)
         self.assemble_command = ["sh", "-euc", self.description.assemble] if self.description.assemble else []
+
+    @property
+    def traits(self) -> SystemTraits:
+        description = self.description
+        is_started = not description.addresses
+        return SystemTraits(
+            known_parts=tuple(description.kinds) or (SERVER, SPARE),
+            accepts_seeded_bugs=False,
+            is_attached=not is_started,
+            network_namespaces="required",
+            is_embedded=description.is_embedded,
+            runs_scripts=is_started,
+            has_program_clocks=is_started,
+            records_syncs=is_started,
+            can_be_watched=is_started,
+            membership_requirements="a description without `kinds`" if description.kinds else _FOR_MEMBERSHIP,
+            redirects_to_leader=False,
+            roles_come_from_client=True,
+        )
+
+    @property
+    def case_defaults(self) -> CaseDefaults:
+        description = self.description
+        return CaseDefaults(
+            default_workload="write-once" if self.client_kind.only_creates else "register",
+            workload_defaults=self.loaded.workload_defaults,
+            can_delete=DELETE in (self.methods or ()) and not self.client_kind.problem_of_call(DELETE, 1),
+            may_promise_less=not self.is_builtin and "consistency" not in description.model_fields_set,
+            default_parts=self._count_by_kind,
+            listed_replicas=min(map(len, description.lists_by_key.values()), default=None),
+            survived_faults=self.loaded.survived_faults,
+        )
+
+    @property
+    def replica_traits(self) -> ReplicaTraits:
+        return ReplicaTraits(needs_others=True, begin_run_erases=bool(self.description.addresses), quoted_lines=3)
+
+    @property
+    def routers(self) -> Sequence[str]:
+        return self.description.routers
+
+    @property
+    def measured(self) -> Measured | None:
+        return self.description.measured
+
+    @property
+    def operator_commands(self) -> Mapping[OperatorCommand, str | Mapping[str, str]]:
+        return {"promote": self.description.promote, "rejoin": self.description.rejoin}
+
+    @property
+    def fences_old_primary(self) -> bool:
+        return self.description.fences_old_primary
+
+    @property
+    def _count_by_kind(self) -> dict[str, int]:
+        return {name: kind.replicas for name, kind in self.description.kinds.items()}
+
+    def with_options(self, changes: OptionsByName) -> Self:
+        changed = copy.copy(self)
+        changed.options = self.Options.model_validate({**self.options.model_dump(), **changes})
+        return changed
+
+    def with_description(self, description: Description) -> Self:
+        """Return a new system whose description has other scripts. It has the same client and number of replicas."""
+        return type(self)(self.loaded._replace(description=description), self.options)
+
+    def take_over(self, draft: ExternalSystem) -> None:
+        """Continue the run of a draft. Its client processes stay, and get the new options with each connection."""
+        self.socket_path = draft.socket_path
+        self.status_socket_path = draft.status_socket_path
+        self.run_name = draft.run_name
+        self.key_prefix = draft.key_prefix
+        self._adopted_options = self.client_kind.start_arguments(self.options.model_dump())[1]
 
     @property
     def _untraced_ready_seconds(self) -> float:
@@ -131,9 +239,9 @@ class ExternalSystem(System):
         return True
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
-        if self.default_parts and replicas not in (None, len(self.parts)):
+        if self._count_by_kind and replicas not in (None, len(self.parts)):
             raise BadInput(f"{self.path.name} has replicas of different kinds: set their numbers there, under `kinds`")
-        count = replicas or self.replicas or len(self.parts) or self.listed_replicas or 3
+        count = replicas or self.replicas or len(self.parts) or self.case_defaults.listed_replicas or 3
         if problem := self.description.problem_of_lists(count):
             raise BadInput(f"{self.path.name}: {problem}")
         return kind or self.clusters[0], count
@@ -144,9 +252,9 @@ class ExternalSystem(System):
         if self.description.assertions and case.checks.assertions is None:
             checks = case.checks.model_copy(update={"assertions": list(self.description.assertions)})
             case = case.model_copy(update={"checks": checks})
-        if case.parts or case.replicas != sum(self.default_parts.values()):
+        if case.parts or case.replicas != sum(self._count_by_kind.values()):
             return case
-        return case.model_copy(update={"parts": dict(self.default_parts)})
+        return case.model_copy(update={"parts": dict(self._count_by_kind)})
 
     def problem_of_case(self, case: RunSpec) -> str | None:
         file = self.path.name
@@ -163,7 +271,7 @@ class ExternalSystem(System):
 
     def problem_of_upgrade(self, changes: OptionsByName) -> str | None:
         if not self.description.starts_replicas:
-            return super().problem_of_upgrade(changes)
+            return describe_fixed_options(self)
         return problem_of_changes(self.Options, changes, self.path.name) or problem_of_early_use(
             self.description, changes
         )
@@ -191,17 +299,13 @@ class ExternalSystem(System):
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         if self.methods is None:
             return None
-        if self.client_kind.only_creates and machine.name != self.default_workload and not functions:
+        if self.client_kind.only_creates and machine.name != self.case_defaults.default_workload and not functions:
             return f"the `write` of {self.path.name} only creates keys"
         wanted = sorted(functions) or machine.functions
         missing = [function for function in wanted if function not in self.methods]
         if missing and (functions or len(missing) == len(machine.functions)):
             return f"{self.client_kind.described_as} has no {missing[0]!r}"
         return None
-
-    @property
-    def can_delete(self) -> bool:  # type: ignore[override]
-        return DELETE in (self.methods or ()) and not self.client_kind.problem_of_call(DELETE, 1)
 
     def isolation_level(self, options: OptionsByName) -> str:
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).level
@@ -268,7 +372,7 @@ class ExternalSystem(System):
     @property
     def client_options(self) -> OptionsByName:
         """Options for the client class that must stay out of command lines and files, such as a password."""
-        return self.client_kind.secret_options(lambda: self._service_variables)
+        return {**self._adopted_options, **self.client_kind.secret_options(lambda: self._service_variables)}
 
     @property
     def _service_variables(self) -> Environment:
@@ -352,14 +456,14 @@ class ExternalSystem(System):
         """The Python interpreter that has the client's libraries."""
         return sys.executable if is_in_runner() else self.description.python_in(self.path.parent) or sys.executable
 
-    @classmethod
-    def uploaded_files(cls) -> list[Path]:
+    def uploaded_files(self) -> list[Path]:
         """Return the files that the requests of the description send."""
-        return [cls.path.parent / name for name in cls.http.file_paths] if cls.http else []
+        return [self.path.parent / name for name in self.http.file_paths] if self.http else []
 
-    @classmethod
-    def recording_files(cls) -> list[Path]:
-        return [cls.path.parent / name for name in cls.http.recording.files] if cls.http and cls.http.recording else []
+    def recording_files(self) -> list[Path]:
+        return (
+            [self.path.parent / name for name in self.http.recording.files] if self.http and self.http.recording else []
+        )
 
     def published_port(self) -> int | None:
         """Return the port of this machine that leads to `http.port` when the user runs the system, if that is known."""
@@ -391,8 +495,10 @@ class ExternalSystem(System):
         self.status_socket_path = start(HARNESS)
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
+        if not self.can_use_client:
+            return
         self.run_name = run
-        if self.is_attached:
+        if self.traits.is_attached:
             self.key_prefix = f"rashomon-{run}-"
         else:
             replicas = [place.replica for place in places if self.serves_clients(place.replica)]
@@ -448,6 +554,8 @@ class ExternalSystem(System):
         return ()
 
     def is_ready(self, place: Place) -> bool:
+        if self.ready_check:
+            return self.ready_check(place.replica)
         if self.http and self.http.recording:
             return self._request_status(place, _FIRST_PAGE_SECONDS) is not None
         return self.status(place) is not None
@@ -474,7 +582,8 @@ class ExternalSystem(System):
         if self.status_socket_path is None:
             return None
         may_be_leader = self.leader_role is not None and self.is_backend(place.replica)
-        if self._is_idle(place.replica) or not (self.serves_clients(place.replica) or may_be_leader):
+        is_asked = self.can_use_client and (self.serves_clients(place.replica) or may_be_leader)
+        if self._is_idle(place.replica) or not is_asked:
             return {"role": None, "leader": None}
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:

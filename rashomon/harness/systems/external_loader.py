@@ -1,4 +1,4 @@
-"""Reads a description file, checks it against its client class, and creates its subclass of `ExternalSystem`."""
+"""Reads a description file, checks it against its client class, and creates its `ExternalSystem`."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ValidationError, create_model
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
 from rashomon.harness.errors import BadInput
 from rashomon.harness.in_runner import is_in_runner
@@ -30,7 +31,7 @@ from rashomon.harness.systems.description import (
     reject_common_errors,
 )
 from rashomon.harness.systems.executables.templates import placeholders_in
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem, LoadedDescription
 from rashomon.harness.systems.http.client import DescribedHttpClient
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.document import DescriptionDocument
@@ -49,20 +50,6 @@ from rashomon.secrets.set_up import STORED_SECRET, export_secrets, key_with_secr
 
 _log = logging.getLogger(__name__)
 
-_COPIED_FROM_DESCRIPTION = (
-    "assertions",
-    "cluster_scripts",
-    "consistency",
-    "fences_old_primary",
-    "http",
-    "is_embedded",
-    "maintenance",
-    "measured",
-    "record_name",
-    "search_options",
-)
-"""The class attributes of a system that have the same name and value in its description."""
-
 _OWN_VARIABLES = ("ME", "REPLICAS", "COUNT", "MEMBERS", "STATE", "HERE", "PYTHON")
 """The variables of scripts that take precedence over an option with the same name."""
 
@@ -76,17 +63,21 @@ class BadDescription(UnknownName, BadInput):
     """
 
 
-def load_external_system(name: str) -> type[ExternalSystem]:
-    """Return a `System` subclass for the description file `name`. Raises `BadDescription` if the file is unreadable or
-    invalid.
+def load_external_system(name: str, options: OptionsByName | None = None) -> ExternalSystem:
+    """Return a new system for the description file `name`.
+
+    Raises `BadDescription` if the file is unreadable or invalid, and pydantic's `ValidationError` for invalid options.
     """
     path = Path(name).resolve()
     try:
-        return _read(path, path.stat().st_mtime_ns)
+        loaded = _read(path, path.stat().st_mtime_ns)
     except OSError as error:
         raise BadDescription(f"cannot read the system {name} ({error.strerror})") from error
     except BadInput as error:
         raise BadDescription(str(error)) from error
+    description = loaded.description
+    kind = StartLinesSystem if description.start else ComposeSystem if description.compose else ExternalSystem
+    return kind(loaded, loaded.Options.model_validate(options or {}))
 
 
 def advice_for(system: str) -> ClientAdvice:
@@ -191,7 +182,7 @@ def _options_model(description: Description, document: Document) -> type[SystemO
 
 
 @lru_cache(maxsize=64)
-def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
+def _read(path: Path, modified_ns: int) -> LoadedDescription:
     document = _read_document(path)
     is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY
     if not is_builtin:
@@ -222,49 +213,11 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     options = _options_model(description, document)
     with _explaining(document, options, "search_options"):
         options.model_validate(description.search_options)
-    members: dict[str, Any] = {
-        "path": path,
-        "description": description,
-        "methods": methods,
-        "Options": options,
-        "client_class": source,
-        "client_kind": client,
-        "uses_request_ids": client.uses_request_ids,
-        "functions_without_request_id": client.functions_without_request_id,
-        "replicas": len(description.replicas or description.addresses) or None,
-        "listed_replicas": min(map(len, description.lists_by_key.values()), default=None),
-        "changes_members": bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset()),
-        "survived_faults": parse_survived_faults(description.survives),
-        "operator_commands": {"promote": description.promote, "rejoin": description.rejoin},
-        "workload_defaults": queue_options(description, methods, document),
-        "may_promise_less": not is_builtin and "consistency" not in description.model_fields_set,
-        "needs_docker": bool(description.compose),
-        "routers": tuple(description.routers),
-        "leader_role": description.leader_name,
-        **dict.fromkeys(
-            ("has_program_clocks", "records_syncs", "can_be_watched", "runs_scripts"), not description.addresses
-        ),
-        **{name: getattr(description, name) for name in _COPIED_FROM_DESCRIPTION},
-    }
-    needs_real_time = description.role_port or description.routers or not client.runs_in_virtual_time
-    if (description.run or description.kinds) and not needs_real_time:
-        members["clusters"] = ("local", "simulated")
-    if client.only_creates:
-        members["default_workload"] = "write-once"
-    if description.kinds:
-        members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}
-        members["known_parts"] = tuple(description.kinds)
-        members["membership_requirements"] = "a description without `kinds`"
-    if description.addresses:
-        members |= {"is_attached": True, "begin_run_erases": True}
-    if description.start:
-        members["replicas"] = len(replica_lines(description.start))
-        return type(path.stem, (StartLinesSystem,), members)
-    if not description.compose:
-        return type(path.stem, (ExternalSystem,), members)
-    system: type[ComposeSystem] = type(path.stem, (ComposeSystem,), members)
-    system.replicas = system().preview().replica_count
-    return system
+    replicas = len(description.replicas or description.addresses or replica_lines(description.start)) or None
+    workload_defaults = queue_options(description, methods, document)
+    survived = parse_survived_faults(description.survives)
+    loaded = LoadedDescription(path, description, options, client, source, replicas, workload_defaults, survived)
+    return loaded._replace(replicas=ComposeSystem(loaded).preview().replica_count) if description.compose else loaded
 
 
 class IgnoredKey(NamedTuple):

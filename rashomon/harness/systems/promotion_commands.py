@@ -14,9 +14,12 @@ OperatorCommand = Literal["promote", "rejoin"]
 class Operated(Protocol):
     """A system whose operator may be able to promote a replica."""
 
-    operator_commands: Mapping[OperatorCommand, str | Mapping[str, str]]
-    """The command for all replicas, or the command of each."""
-    fences_old_primary: bool
+    @property
+    def operator_commands(self) -> Mapping[OperatorCommand, str | Mapping[str, str]]:
+        """The command for all replicas, or the command of each."""
+
+    @property
+    def fences_old_primary(self) -> bool: ...
 
 
 def can_promote(system: System) -> bool:

@@ -6,6 +6,7 @@ A router is never the leader, and a random choice of replicas passes over it.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
 from rashomon.harness.spec.run import RunSpec
@@ -16,8 +17,9 @@ from rashomon.harness.systems.system import System
 class Routed(Protocol):
     """A system that may have routers."""
 
-    routers: tuple[str, ...]
-    """The names of the routers, or of their kinds."""
+    @property
+    def routers(self) -> Sequence[str]:
+        """The names of the routers, or of their kinds."""
 
     def is_backend(self, replica: str) -> bool: ...
 

@@ -16,32 +16,31 @@ name.
 
 from __future__ import annotations
 
-import copy
 import http.client
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Any, ClassVar, Literal, Self
+from typing import Any
 
 from pydantic import BaseModel, ConfigDict
 
-from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
+from rashomon.faults.cluster import ClockReading
 from rashomon.faults.services import NO_SERVICES, ServiceMap
 from rashomon.faults.traits import FaultTraits
-from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
-from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect, RunClients
+from rashomon.harness.systems.place import PING_SECONDS, Connect, RunClients
 from rashomon.harness.systems.place import Place as Place
 from rashomon.harness.systems.place import Programs as Programs
 from rashomon.harness.systems.software import Software
+from rashomon.harness.systems.traits import CaseDefaults, ReplicaTraits, SystemTraits
 from rashomon.node.machine import Machine
-from rashomon.node.protocol import SERVER, SPARE, Outcome
 
 EVENTUAL = "eventual"
 CAUSAL_MODELS = ("sequential", "causal")
@@ -80,8 +79,8 @@ class System(ABC):
 
     Replicas must reach each other through the addresses in `place.peers`, and store their data in `place.folder`.
 
-    This class gets no further members. A new ability gets a separate `typing.Protocol`, which only the systems with that
-    ability implement.
+    This class gets no further members. A new fact becomes a field in `traits.py`. A new ability gets a separate
+    `typing.Protocol`, as in `abilities.py`, which only the systems with that ability implement.
     """
 
     Options: type[BaseModel] = SystemOptions
@@ -90,68 +89,30 @@ class System(ABC):
     """The roles that replicas may report in their status. Empty if the roles are unknown."""
     consistency: str = "linearizable"
     """What the system promises for single operations: `linearizable` or one of `WEAK_MODELS`. It selects the checkers."""
-    workload_defaults: Mapping[str, Any] = {}
-    """Other defaults for the options of workloads. Each applies to the workloads that have such an option."""
-    can_delete: bool = False
-    """Whether the system is known to support `delete`, so that a search may send it without being asked to."""
-    may_promise_less: bool = False
-    """Whether the user has a description of the system that does not state its `consistency`."""
     leader_role: str | None = None
     """The `role` that the leader reports in its status, or None if the system has no leader."""
-    can_restore_members: bool = False
-    """Whether only faults change the members, so that any difference from the initial members may be undone."""
     changes_members: bool = False
     """Whether the system supports membership changes, in which replicas join and leave a running cluster."""
-    known_parts: tuple[str, ...] | None = (SERVER, SPARE)
-    """The purposes, such as `server` and `spare`, that a campaign may assign to individual replicas with its `replicas`
-    key. None allows any name.
-    """
-    clusters: ClassVar[tuple[str, ...]] = ("local",)
+    clusters: tuple[str, ...] = ("local",)
     """The kinds of cluster that can run this system: `local`, `docker` or `simulated`."""
     recognizes_repetitions: bool = False
     """Whether the system deduplicates operations that are retried with the same `RequestId`. If it does not, clients
     never retry an operation with an unknown outcome.
     """
-    uses_request_ids: bool = False
-    """Whether the client of an external system passes request IDs on to the system."""
-    functions_without_request_id: frozenset[str] = frozenset()
-    """The functions whose requests are known to carry no request ID."""
-    takes_odd_values: ClassVar[bool] = False
-    """Whether clients may write any JSON value that the state machine accepts. If not, the built-in workloads use only
-    small integers and short names, unless the campaign sets the workload option `odd_values`.
-    """
-    replicas: ClassVar[int | None] = None
+    replicas: int | None = None
     """The number of replicas, if the system supports only one cluster size. None if the campaign chooses the size."""
-    default_parts: ClassVar[Mapping[str, int]] = {}
-    """The default number of replicas of each kind, if the system needs replicas of different kinds."""
-    max_replicas: ClassVar[int] = MAX_REPLICAS
-    """The largest number of replicas that a campaign may choose."""
-    accepts_replica_names: ClassVar[bool] = False
-    """Whether a campaign may name the replicas with the key `names`."""
-    default_workload: ClassVar[str] = "register"
-    """The workload of a campaign that names none."""
-    explored_faults: ClassVar[tuple[str, ...] | None] = None
-    """The faults that `rashomon explore` tries if the campaign names none. None selects the default faults."""
-    survived_faults: ClassVar[Sequence[tuple[str, Mapping[str, Any]]]] = ()
-    """Further faults that the system should survive, with their options. A search on real replicas tries them too."""
-    record_name: ClassVar[str] = "record"
+    record_name: str = "record"
     """The application's word for a record, such as `order`."""
-    runs_scripts: ClassVar[bool] = False
-    """Whether the replicas have a directory and a network namespace in which the user's shell scripts can run."""
-    cluster_scripts: ClassVar[Mapping[str, str]] = {}
-    """The shell scripts `setup`, `ready` and `recover` by name, as in a system description. They need `runs_scripts`."""
-    http: ClassVar[HttpDescription | None] = None
+    cluster_scripts: Mapping[str, str] = {}
+    """The shell scripts `setup`, `ready` and `recover` by name, as in a system description. They need `traits.runs_scripts`."""
+    http: HttpDescription | None = None
     """The `http` section of the system's description, if it has one."""
-    assertions: ClassVar[Mapping[str, Assertion]] = {}
-    """The commands by name that must print a certain output after the recovery. They need `runs_scripts`."""
-    maintenance: ClassVar[Mapping[str, MaintenanceTask]] = {}
+    assertions: Mapping[str, Assertion] = {}
+    """The commands by name that must print a certain output after the recovery. They need `traits.runs_scripts`."""
+    maintenance: Mapping[str, MaintenanceTask] = {}
     """The `maintenance` section of the system's description, if it has one."""
-    search_options: ClassVar[Mapping[str, Any]] = {}
+    search_options: Mapping[str, Any] = {}
     """Other defaults of the options for a search on real replicas, such as a low threshold for snapshots."""
-    has_clocks: ClassVar[bool] = False
-    """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
-    has_program_clocks: ClassVar[bool] = False
-    """Whether the cluster can instead shift the clocks of the replicas' programs, which must run in network namespaces."""
     expects_clock_faults: bool = False
     """Whether clock faults may be injected. The harness sets this before the replicas start."""
     expects_disk_faults: bool = False
@@ -160,70 +121,7 @@ class System(ABC):
     """Whether the call server keeps an undo log of the replicas' files; see `enable_sync_tracing`."""
     interceptions: Mapping[str, Interception] = {}
     """For a Compose project, what to intercept in each container. The harness sets this before the containers start."""
-    harness_files: ClassVar[tuple[str, ...]] = ()
-    """The entries of a replica's directory that hold evidence or settings of the harness. Disk faults spare them."""
-    records_syncs: ClassVar[bool] = False
-    """Whether Rashomon can find out which writes a local replica has synced, which `kill` with `power: true` requires.
 
-    Each replica must either call `rashomon.node.synced.record_syncs` for its data directory at startup, or run
-    under the call server.
-    """
-    is_attached: ClassVar[bool] = False
-    """Whether the replicas are already running and are not managed by Rashomon. Faults can then affect only the links
-    between clients and replicas.
-    """
-    harmless_exit_codes: ClassVar[Mapping[int, str]] = {}
-    """Maps exit codes that do not indicate a crash to their meaning, such as `{6: "its disk failed"}`. Any other
-    non-zero exit code counts as a crash, which is a violation, unless an external signal or a shortage of resources may
-    have caused the exit.
-    """
-    begin_run_erases: ClassVar[bool] = False
-    """Whether `begin_run` discards the state of an earlier run. If not, the cluster first restarts the replicas with
-    empty directories.
-    """
-    accepts_seeded_bugs: ClassVar[bool] = True
-    """Whether a campaign may list `bugs` for the system. Each bug still decides which protocols it applies to."""
-    needs_state_machine: ClassVar[bool] = False
-    """Whether the system can only run workloads that name a state machine."""
-    redirects_to_leader: ClassVar[bool] = True
-    """Whether clients can find the leader without help from the harness. If not, each client stays with one replica by
-    default, and in `leader` mode the harness tells the clients which replica is the leader.
-    """
-    sends_data_in_responses: ClassVar[bool] = True
-    """Whether a replica may send data over a connection that another replica has opened. If not, every message between
-    replicas is a request, and faults leave the empty responses alone.
-    """
-    roles_come_from_client: ClassVar[bool] = False
-    """Whether the role in a replica's status comes from the `role` method of the system's client. That method may be
-    wrong, so the harness checks the reported roles for plausibility.
-    """
-    is_embedded: ClassVar[bool] = False
-    """Whether the system is a database that runs in the process of its client, so that replicas receive no requests."""
-    needs_client_check: ClassVar[bool] = True
-    """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
-    has_local_files: ClassVar[bool] = True
-    """Whether the files of started replicas are in directories whose changes the harness can watch."""
-    can_be_watched: ClassVar[bool] = True
-    """Whether the replicas' log lines can trigger faults, and also their file changes unless they are containers."""
-    needs_docker: ClassVar[bool] = False
-    """Whether the replicas are containers even in a local cluster, like the services of a compose file."""
-    network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
-    """Whether each replica of a local cluster gets its own network namespace. With `optional`, proxies are the fallback."""
-    membership_requirements: ClassVar[str] = ""
-    """Describes, for error messages, what the user must provide to enable membership changes. Empty if they cannot be
-    enabled.
-    """
-
-    most_stored_bytes: ClassVar[int | None] = None
-    """An upper bound on the disk space that one replica uses, or None if unknown. With a small bound, the cluster may
-    keep the data directories in memory.
-    """
-    quoted_lines: ClassVar[int] = 1
-    """The number of lines from the end of a replica's log that are quoted when the replica exits unexpectedly."""
-    needs_others: ClassVar[bool] = False
-    """Whether a replica may be unable to respond until other replicas are up. If so, a restart waits only briefly for
-    the replica to become ready.
-    """
     ready_seconds: float | None = None
     """The startup timeout in seconds. With None, the timeout depends on the number of replicas."""
     assemble_command: Sequence[str] = ()
@@ -235,13 +133,23 @@ class System(ABC):
     """Maps each replica to the purpose that the campaign assigns to it, such as `server` or `spare`. Set before a run
     begins. If the mapping is empty, all replicas are servers.
     """
-    listed_replicas: ClassVar[int | None] = None
-    """The default number of replicas, if the system has a setting that lists a value for each."""
     last_error: str = ""
     """The error from the last readiness check that failed, for use in error messages. Empty if the error is unknown."""
 
     def __init__(self, options: BaseModel | None = None) -> None:
         self.options = options or self.Options()
+
+    @property
+    def traits(self) -> SystemTraits:
+        return SystemTraits()
+
+    @property
+    def case_defaults(self) -> CaseDefaults:
+        return CaseDefaults()
+
+    @property
+    def replica_traits(self) -> ReplicaTraits:
+        return ReplicaTraits()
 
     @property
     def title_for_people(self) -> str:
@@ -295,31 +203,9 @@ class System(ABC):
         """Return why a fault cannot affect the system in this case and what to use instead, or None."""
         return None
 
-    @property
-    def problem_of_faults(self) -> str | None:
-        """Why no fault at all can affect the system, or None."""
-        return None
-
     def required_software(self) -> Sequence[Software]:
         """Return the programs and Python packages that the system is known to need with its options."""
         return ()
-
-    def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
-        """Return why single replicas cannot be restarted with these changes to the options, or None."""
-        return (
-            f"the replicas of {self.title_for_people} can't run with different options, which needs a system description "
-            "with `run` or `compose`: use `kill` to restart replicas unchanged"
-        )
-
-    def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
-        """Return a message that names the software which these changed options need and this machine lacks, or None."""
-        return None
-
-    def with_options(self, changes: Mapping[str, Any]) -> Self:
-        """Return a shallow copy of the system with changed options, from which an upgraded replica is started."""
-        changed = copy.copy(self)
-        changed.options = self.Options.model_validate({**self.options.model_dump(), **changes})
-        return changed
 
     def services(self, replicas: int) -> ServiceMap:
         """Return the services that faults can target in a cluster with this many replicas. Only a Compose project has any."""
@@ -332,23 +218,7 @@ class System(ABC):
     @property
     def supports_single_replica(self) -> bool:
         """Whether the system can run with only one replica."""
-        return self.replicas in (None, 1) and not self.default_parts
-
-    def check_access(self) -> None:  # noqa: B027
-        """Raise `BadInput` or `RunFailed` if an already running system is unreachable, or rejects the login."""
-
-    def check_recording(self) -> None:  # noqa: B027
-        """Raise `BadInput` if a recording of the system is unusable. The workload `flows` also reads those of a description."""
-
-    def acquire_resources(self) -> None:  # noqa: B027
-        """Create what a cluster needs inside an already running system, such as a table. Called before clients start."""
-
-    def describe_lost_resources(self) -> str | None:
-        """Return why a run can have no findings, if its resources were not made to survive what has happened."""
-        return None
-
-    def release_resources(self) -> None:  # noqa: B027
-        """Undo `acquire_resources`, even if it failed or was never called. Called after all clients have ended."""
+        return self.replicas in (None, 1) and not self.case_defaults.default_parts
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
         """Return the standard name of the isolation level that the system provides with these options, or an empty
@@ -419,56 +289,9 @@ class System(ABC):
         The default does nothing, which suits replicas that find each other through their command line or environment.
         """
 
-    def ping_peer(self, place: Place, peer: str, timeout_seconds: float) -> Ping | None:
-        """Make the replica at `place` ping another replica, to measure the link between them.
-
-        Return None if the system cannot do that. The cluster then sends its own ping through the link's proxy.
-        """
-        return None
-
-    def start_message_log(self, place: Place) -> ClockOffset:
-        """Make a replica record the messages that it sends and receives. Raises `ClusterError` if it cannot."""
-        raise ClusterError("it does not pass through Rashomon's network")
-
-    def read_message_log(self, place: Place) -> bytes:
-        """Return a replica's `rashomon.node.message_log`. Raises `ClusterError`."""
-        raise NotImplementedError
-
-    def erase(self, place: Place) -> WipeResult | None:
-        """Make a running replica erase its stored data.
-
-        Return None if the system cannot do that. The cluster then empties the replica's directory.
-        """
-        return None
-
-    def set_clock(self, place: Place, offset_seconds: float, rate: float) -> None:
-        """Set the offset (in seconds) and the rate of the replica's clock, to simulate clock skew. Requires `has_clocks`."""
-        raise ClusterError(f"cannot set the clock of {place.replica}: {type(self).__name__} does not support that")
-
     def clock(self, place: Place) -> ClockReading | None:
         """Read the replica's clock, or return None if that is not possible."""
         return None
-
-    def change_members(
-        self, place: Place, f: Literal["join", "leave"], other: Place, timeout_seconds: float
-    ) -> Outcome:
-        """Send one request to the replica at `place` to add (`join`) or remove (`leave`) the replica `other`.
-
-        Requires `changes_members`. See `rashomon.node.protocol.Protocol.on_change` for the meaning of the outcome.
-        """
-        raise ClusterError(f"{self.title_for_people} does not support membership changes")
-
-    def starts_anew(self, replica: str, members: Sequence[str]) -> bool:
-        """Notify the system that `replica` has joined or left. `members` is the new member list, or is empty if the
-        replica has left.
-
-        Returns whether the cluster must empty the replica's directory and restart the replica for the change to take
-        effect.
-        """
-        return False
-
-    def found_again(self) -> None:  # noqa: B027
-        """Notify the system that all replicas are being restarted with empty directories to form a new cluster."""
 
     @property
     def has_own_client(self) -> bool:

@@ -39,7 +39,7 @@ def implied_faults(case: RunSpec) -> list[str]:
     has_partitions = any(fault_traits(name).isolation is not None for name in case.allowed_faults)
     if not (has_partitions and (case.explore or ExploreSpec()).network):
         return []
-    defaults = make_system(case.system.name).explored_faults or ()
+    defaults = make_system(case.system.name).case_defaults.explored_faults or ()
     return [name for name in defaults if fault_traits(name).category == "message" and name not in case.allowed_faults]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, field_validator
 
@@ -14,6 +14,7 @@ from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.system import Place, System, SystemOptions
+from rashomon.harness.systems.traits import CaseDefaults, SystemTraits
 from rashomon.node.registry import unknown_name
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from rashomon.simulation.maelstrom.program import program_problem
@@ -74,18 +75,22 @@ class Maelstrom(System):
     """
 
     Options = MaelstromOptions
-    clusters: ClassVar[tuple[str, ...]] = ("simulated",)
-    accepts_seeded_bugs = False
-    redirects_to_leader = False
-    sends_data_in_responses = False
-    can_be_watched = False
-    needs_client_check = False
-    has_clocks = True  # in virtual time; see `problem_of_fault`
-    max_replicas = MAX_PROGRAM_REPLICAS
-    accepts_replica_names = True
-    default_workload = "echo"
-    # Few programs claim to survive kills, duplicated messages or skewed clocks.
-    explored_faults = ("partition", "pause", "message-loss", "reorder")
+    clusters = ("simulated",)
+    traits = SystemTraits(
+        max_replicas=MAX_PROGRAM_REPLICAS,
+        accepts_replica_names=True,
+        accepts_seeded_bugs=False,
+        has_clocks=True,  # in virtual time; see `problem_of_fault`
+        can_be_watched=False,
+        sends_data_in_responses=False,
+        redirects_to_leader=False,
+        needs_client_check=False,
+    )
+    case_defaults = CaseDefaults(
+        default_workload="echo",
+        # Few programs claim to survive kills, duplicated messages or skewed clocks.
+        explored_faults=("partition", "pause", "message-loss", "reorder"),
+    )
     summary = "Any program that speaks Maelstrom's protocol: JSON lines on standard input and standard output."
 
     @property

@@ -91,12 +91,12 @@ def test_a_reserved_name_of_an_option_is_rejected(tmp_path: Path, name: str) -> 
     ],
 )
 def test_a_database_is_embedded_if_its_replica_only_waits(tmp_path: Path, run: object, is_embedded: bool) -> None:
-    assert described(tmp_path, run=run).is_embedded == is_embedded
+    assert described(tmp_path, run=run).traits.is_embedded == is_embedded
 
 
 @pytest.mark.parametrize(("stated", "variable"), [("a", '["a"]'), (["a", "b"], '["a", "b"]')])
 def test_an_option_with_a_list_also_takes_one_value(tmp_path, stated, variable):
     http = "{port: 80, operations: {read: {request: 'GET /{key}', result: ''}}}"
     (tmp_path / "store.yaml").write_text(f"run: server\noptions: {{bug: []}}\nhttp: {http}")
-    system = load_external_system(str(tmp_path / "store.yaml"))
-    assert system(system.Options(bug=stated)).option_variables == {"bug": variable}
+    system = load_external_system(str(tmp_path / "store.yaml"), {"bug": stated})
+    assert system.option_variables == {"bug": variable}

@@ -265,7 +265,7 @@ class Descriptions:
         except BadInput as error:
             self.error = str(error).rpartition(".yaml:1: ")[2]
             return None
-        return load_external_system(str(path))()
+        return load_external_system(str(path))
 
     def silently_ignored(self, data: dict[str, Any], paths: list[KeyPath]) -> list[KeyPath]:
         """Return those of the keys at `paths` that are accepted, although changing them changes nothing."""
@@ -308,10 +308,10 @@ def observe(system: ExternalSystem) -> list[object]:
     seen.append(os.environ.pop("RASHOMON_PASSWORD", None))  # loading the description has set it
     seen.append(description.version)  # the analysis of a search runs it
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
-    seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
+    seen += [system.leader_role, system.record_name, system.case_defaults.survived_faults, system.ready_seconds]
     seen += [system.maintenance, system.search_options, description.measured]
     seen += [command_of(system, "promote", "n1"), command_of(system, "rejoin", "n1"), fences_old_primary(system)]
-    seen += [system.consistency, system.may_promise_less, system.workload_defaults]
+    seen += [system.consistency, system.case_defaults.may_promise_less, system.case_defaults.workload_defaults]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
     seen.append(system.client_interface.fitted_load(ClientsSpec().model_dump(), 3))
     if description.compose:
@@ -334,7 +334,7 @@ def observe(system: ExternalSystem) -> list[object]:
         return ScriptResult(0, "")
 
     scripts: Any = SimpleNamespace(run_on=run_on)
-    if system.runs_scripts:
+    if system.traits.runs_scripts:
         seen += [system.cluster_scripts, system.assemble_command]
         seen += [
             (fails_now(name, assertion, scripts), assertion.output, assertion.retry)

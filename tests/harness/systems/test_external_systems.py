@@ -543,7 +543,7 @@ def test_an_early_shortage_does_not_excuse_a_late_crash() -> None:
 
 
 def test_a_replica_that_is_no_member_is_idle_until_it_joins(tmp_path: Path) -> None:
-    system = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml"))()
+    system = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml"))
     assert system.changes_members
     system.parts = {"n1": "server", "n2": "server", "n3": "spare"}
     places = [

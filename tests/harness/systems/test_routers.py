@@ -41,7 +41,7 @@ def describe(directory, keys):
     ids=["start", "kinds"],
 )
 def test_each_replica_has_one_role(tmp_path, keys):
-    system = load_external_system(str(describe(tmp_path, {"routers": ["pool"]} | keys)))()
+    system = load_external_system(str(describe(tmp_path, {"routers": ["pool"]} | keys)))
     replicas = ["n1", "n2", "n3", "n4"]
     assert list(filter(system.serves_clients, replicas)) == ["n4"]
     assert list(filter(system.is_backend, replicas)) == ["n2", "n3"]

@@ -61,7 +61,7 @@ def test_other_commands_are_no_shell_settings(command: str) -> None:
 
 
 def test_a_replica_gets_the_options_but_not_the_variables_of_scripts() -> None:
-    system = load_external_system(describe(options={"size": 3}))()
+    system = load_external_system(describe(options={"size": 3}))
     programs = system.programs_at(Place("n1", "n1", 0, 0, Path("n1")))
     assert programs.environment == {"PYTHONDONTWRITEBYTECODE": "1", "size": "3"}
 
@@ -152,8 +152,8 @@ def test_an_env_file_is_read_without_running_it() -> None:
 def test_lines_get_the_variables_of_an_env_file_only_if_the_description_names_it() -> None:
     Path(".env").write_text("size=1\nKV_TOKEN=from-the-env-file")
     place = Place("n1", "n1", 0, 0, Path("n1"))
-    assert "KV_TOKEN" not in load_external_system(describe())().programs_at(place).environment
-    system = load_external_system(describe(env_file=".env", options={"size": 3}))()
+    assert "KV_TOKEN" not in load_external_system(describe()).programs_at(place).environment
+    system = load_external_system(describe(env_file=".env", options={"size": 3}))
     environment = system.programs_at(place).environment
     assert (environment["KV_TOKEN"], environment["size"]) == ("from-the-env-file", "3")
     assert redact("from-the-env-file") == "***"

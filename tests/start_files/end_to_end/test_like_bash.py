@@ -151,7 +151,7 @@ def reports_in_rashomon(project: Path, text: str, ports: list[int]) -> Iterator[
         keys = setup_from_start_lines(Path("start.txt")).keys
     http = {"port": ports, "operations": {"role": {"request": "GET /report"}}}
     (project / "store.yaml").write_text(json.dumps({**keys, "http": http}))
-    with make_cluster("local", len(ports), load_external_system(str(project / "store.yaml"))()) as cluster:
+    with make_cluster("local", len(ports), load_external_system(str(project / "store.yaml"))) as cluster:
         cluster.begin_run("first", seed=1)
         for replica, port in zip(cluster.replicas, ports, strict=True):
             script = f"store ready {port}; store send {port} /report"
@@ -241,7 +241,7 @@ def test_a_description_whose_line_changes_its_directory_is_not_restarted(tmp_pat
     start = [{"run": "store serve $(mktemp -d) 8001", "ports": [8001]}]
     http = {"port": 8001, "operations": {"role": {"request": "GET /report"}}}
     (tmp_path / "store.yaml").write_text(json.dumps({"start": start, "http": http}))
-    with make_cluster("local", 1, load_external_system(str(tmp_path / "store.yaml"))()) as cluster:
+    with make_cluster("local", 1, load_external_system(str(tmp_path / "store.yaml"))) as cluster:
         cluster.begin_run("first", seed=1)
         cluster.kill("n1")
         with pytest.raises(

@@ -142,7 +142,7 @@ def test_a_console_stays_open_and_the_output_of_a_step_is_quoted(project: Path) 
     http = {"port": [8001, 8002], "operations": {"role": {"request": "GET /peer"}}}
     start = [line.model_dump() for line in found.lines]
     (project / "store.yaml").write_text(json.dumps({"start": start, "open_input": True, "http": http}))
-    with make_cluster("local", 2, load_external_system(str(project / "store.yaml"))()) as cluster:
+    with make_cluster("local", 2, load_external_system(str(project / "store.yaml"))) as cluster:
         cluster.begin_run("first", seed=1)
         cluster.kill("n1")
         cluster.restart("n1")

@@ -46,7 +46,7 @@ def connect(port: int) -> str:
 def ports_after_start(*lines: Any, **keys: Any) -> list[list[int]]:
     path = Path("store.yaml").resolve()
     path.write_text(yaml.safe_dump({"start": lines, "http": HTTP, **keys}))
-    system = load_external_system(str(path))()
+    system = load_external_system(str(path))
     with make_cluster("local", system.replicas, system) as cluster:
         return [cluster.host.listening_ports(replica) for replica in cluster.replicas]
 

@@ -41,7 +41,7 @@ def running_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCl
     http = {"port": [8001, 8002, 8003], "operations": {"role": {"request": "GET /peer"}}}
     description: Path = project / "store.yaml"
     description.write_text(json.dumps({"start": start, "http": http}))
-    with make_cluster("local", 3, load_external_system(str(description))()) as cluster:
+    with make_cluster("local", 3, load_external_system(str(description))) as cluster:
         cluster.begin_run("first", seed=1)
         yield cluster
 

@@ -42,7 +42,7 @@ def live(path: Path) -> Any:
 
 @contextmanager
 def started(path: Path) -> Iterator[RealCluster]:
-    system = load_external_system(str(path))()
+    system = load_external_system(str(path))
     with make_cluster("local", system.replicas, system) as cluster:
         cluster.begin_run("first", seed=1)
         yield cluster

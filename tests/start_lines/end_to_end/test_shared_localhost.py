@@ -73,7 +73,7 @@ def running_cluster(project: Path, port: int) -> Iterator[RealCluster]:
     ]
     http = {"port": [port, 8002, 8003], "operations": {"role": {"request": "GET /peer"}}}
     (project / "store.yaml").write_text(json.dumps({"start": start, "data_paths": ["data"], "http": http}))
-    with make_cluster("local", 3, load_external_system(str(project / "store.yaml"))()) as cluster:
+    with make_cluster("local", 3, load_external_system(str(project / "store.yaml"))) as cluster:
         cluster.begin_run("first", seed=1)
         yield cluster
 

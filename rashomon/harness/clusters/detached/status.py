@@ -25,7 +25,7 @@ def describe_external(record: ClusterRecord) -> list[str]:
     """
     from rashomon.harness.systems.external_loader import load_external_system  # slow to import
 
-    system = load_external_system(record.facts["system"])()
+    system = load_external_system(record.facts["system"])
     state = read_state(record)
     system.status_socket_path = record.data / "harness.sock"
 

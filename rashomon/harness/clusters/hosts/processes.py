@@ -89,7 +89,9 @@ class Processes(Host):
             Path(PREPARING.format(directory)).touch()
         if self._server is None:
             self._start_call_server(system)
-        self._disks.before_start(replica, directory, system.harness_files, programs.project, system.is_traced)
+        self._disks.before_start(
+            replica, directory, system.replica_traits.harness_files, programs.project, system.is_traced
+        )
         self._disks.archive_files(replica, programs)
         if Interception.POINTS in system.interceptions.get(replica, Interception(0)):
             self._disks.watch_first_start(replica)
@@ -102,7 +104,7 @@ class Processes(Host):
 
     def _start_call_server(self, system: System) -> None:
         """Start the call server if the run may have faults that need it."""
-        clocks = system.has_program_clocks and system.expects_clock_faults and not why_no_clock_shifts()
+        clocks = system.traits.has_program_clocks and system.expects_clock_faults and not why_no_clock_shifts()
         if clocks or system.expects_disk_faults:
             needs = system.interceptions.values()
             self._server = CallConnection(

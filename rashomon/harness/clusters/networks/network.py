@@ -37,6 +37,7 @@ from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.outside import OutsideUse, describe_blocked
 from rashomon.harness.clusters.recording import FinishRecording, record_in_replicas
 from rashomon.harness.errors import root_cause_message
+from rashomon.harness.systems.abilities import Controllable
 from rashomon.harness.systems.place import Connect, Environment
 from rashomon.harness.systems.system import Place, System
 
@@ -135,8 +136,9 @@ class ClusterNetwork(ABC):
 
         By default, the source replica sends the ping if the system supports that. Otherwise this process sends it.
         """
-        result = system.ping_peer(source, link.target, timeout_seconds) if source else None
-        return result or ping(system, link, self.address(link), timeout_seconds)
+        if source and isinstance(system, Controllable):
+            return system.ping_peer(source, link.target, timeout_seconds)
+        return ping(system, link, self.address(link), timeout_seconds)
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping | None:
         """Measure the latency that the proxy or packet forwarder adds to a healthy link, without involving the target

@@ -80,7 +80,7 @@ def execute(
 def _await_file_change(has_changed: threading.Event, cluster: RealCluster) -> Task[None]:
     """Set the event as soon as a replica changes a file. A system that never does has no crash points."""
     with suppress(ClusterError, OSError), ExitStack() as stack:
-        replicas = cluster.replicas if cluster.system.has_local_files else ()
+        replicas = cluster.replicas if cluster.system.traits.has_local_files else ()
         watches = [stack.enter_context(closing(DirectoryWatch(cluster.host.paths(name)[1]))) for name in replicas]
         while not (has_changed.is_set() or (yield Wait(_POLL_SECONDS))):
             paths = [path for watch in watches for _, path in watch.poll()]

@@ -53,7 +53,8 @@ _COMPILED_MODULES = "__pycache__"
 def directory_to_observe(subject: Subject) -> Path | None:
     """Return the directory of the user's description, or None if its replicas are not local processes of the run."""
     description = subject.description_file
-    if description is None or subject.is_builtin or subject.system.is_attached or not subject.system.has_local_files:
+    traits = subject.system.traits
+    if description is None or subject.is_builtin or traits.is_attached or not traits.has_local_files:
         return None
     return description.parent
 

@@ -219,7 +219,7 @@ class Plan:
         staged = {name for name, pattern in PATTERNS.items() if pattern.once_for_seconds}  # their options are unusual
         patterns = [pattern for name, pattern in self._patterns.items() if name not in staged]
         items = [item for pattern in patterns for item in self._allowed_items(pattern.faults)]
-        for number, (fault, options) in enumerate(self.subject.system.survived_faults, 1):
+        for number, (fault, options) in enumerate(self.subject.system.case_defaults.survived_faults, 1):
             is_covered = any(fault in item and options.items() <= item[fault].items() for item in items)
             if not is_covered and "faults" not in self.subject.entry:
                 name = f"{fault} ({number})" if fault in self._patterns else fault

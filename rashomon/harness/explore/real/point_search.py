@@ -68,7 +68,7 @@ class PointSearch:
 
     def _candidates(self, subject: int) -> Iterator[Trial]:
         plan = self.plans[subject]
-        if plan.subject.system.has_local_files and not plan.learned.changes_files:
+        if plan.subject.system.traits.has_local_files and not plan.learned.changes_files:
             return
         seconds = RUN_SECONDS if self.state.point_runs else _FIRST_RUN_SECONDS
         for name in POINT_RUNS:

@@ -36,8 +36,7 @@ def digest_programs(cases: Iterable[RunSpec], results: Path) -> Digests:
     for spec in (case.system for case in cases):
         if (description := source_of(spec.name).copied_file) is None:
             continue
-        system_class = load_external_system(str(description))
-        system = system_class(system_class.Options.model_validate(spec.options))
+        system = load_external_system(str(description), spec.options)
         digests |= _of_project(system, results) if isinstance(system, ComposeSystem) else _of_software(system)
         digests |= _of_client_programs(system)
         if env_file := system.description.env_file:  # the harness reads it for the replicas

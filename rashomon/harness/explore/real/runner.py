@@ -233,7 +233,7 @@ class SearchRunner:
         state = self.search.state
         subjects = self.search.subjects
         may_check_client = any(
-            subjects[finding.subject].system.needs_client_check
+            subjects[finding.subject].system.traits.needs_client_check
             for finding in state.findings[self._findings_before :]
             if not finding.is_final
         )
@@ -465,7 +465,7 @@ def can_be_measured(plan: Plan) -> bool:
     """Return whether a system may have a failover that the search can cause, and that a probe can see."""
     subject = plan.subject
     system = subject.system
-    if system.is_attached or not (subject.workloads and write_function(system)):
+    if system.traits.is_attached or not (subject.workloads and write_function(system)):
         return False
     case = subject.cases[0]
     has_outages = any(subject.allowed(fault, {}) for fault in DEFAULT_FAULTS if fault_traits(fault).outage_phrase)

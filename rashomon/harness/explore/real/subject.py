@@ -124,7 +124,7 @@ class Subject:
         """The cluster sizes to choose from, as values of the campaign key `replicas`."""
         self.services = self.system.services(first.replicas)
         is_real_cluster = self.system.client_interface is not None and not first.cluster_kind.is_simulated
-        can_aim = not (self.system.is_attached or self.services.reserved or has_routers(self.system))
+        can_aim = not (self.system.traits.is_attached or self.services.reserved or has_routers(self.system))
         self.may_show_leader = is_real_cluster and can_aim and self.replicas != [1]
         """Whether a run may find a leader by its writes."""
         varies_network = first.cluster_kind.is_simulated and self.explore.network and "simulation" not in entry
@@ -321,17 +321,22 @@ class Subject:
     @cached_property
     def has_request_ids(self) -> bool:
         """Whether every change carries a request ID. Otherwise a resent request may rightly take effect twice."""
-        return self.system.uses_request_ids and all(
-            function != TRANSACTION and WORKLOADS[workload].is_read({"f": function, "key": "", "value": None})
-            for workload in self.workloads
-            for function in self.system.functions_without_request_id.intersection(functions_of(workload))
+        client = self.system.client_interface
+        return (
+            client is not None
+            and client.uses_request_ids
+            and all(
+                function != TRANSACTION and WORKLOADS[workload].is_read({"f": function, "key": "", "value": None})
+                for workload in self.workloads
+                for function in client.functions_without_request_id.intersection(functions_of(workload))
+            )
         )
 
     @property
     def starts_local_clusters(self) -> bool:
         """Whether each run starts its replicas as processes in new namespaces."""
         is_local = self.cases[0].cluster_kind.runs_on_this_machine
-        return is_local and not (self.system.is_attached or self.system.needs_docker)
+        return is_local and not (self.system.traits.is_attached or self.system.traits.needs_docker)
 
     @property
     def has_movable_clusters(self) -> bool:
@@ -401,7 +406,7 @@ class Subject:
 
     def check_survived_faults(self) -> None:
         """Reject an option in the description's `survives` that has no effect, unless the campaign may be the reason."""
-        for fault, options in self.system.survived_faults if "faults" not in self.entry else ():
+        for fault, options in self.system.case_defaults.survived_faults if "faults" not in self.entry else ():
             for option, reason in self._ignored(fault, options).items():
                 sentence = f"{self.name}: `survives`: {fault}: {no_effect(option, reason)}"
                 if self.entry.keys().isdisjoint({"cluster", "replicas"}):
@@ -411,7 +416,7 @@ class Subject:
     def declared_options(self, fault: str) -> list[dict[str, Any]]:
         """Return each set of options with which the campaign lists a fault. Without `faults`, the system's list counts."""
         if "faults" not in self.entry:
-            return [dict(options) for name, options in self.system.survived_faults if name == fault]
+            return [dict(options) for name, options in self.system.case_defaults.survived_faults if name == fault]
         choices = [choice for case in self.cases for choice in case.nemesis.choices]
         return [
             {**choice.named.stated_values, **choice.model_dump(include={"for_seconds"} & choice.model_fields_set)}
@@ -420,8 +425,8 @@ class Subject:
         ]
 
     def _is_explored_by_default(self, fault: str) -> bool:
-        if self.system.explored_faults is not None:
-            return fault in self.system.explored_faults
+        if self.system.case_defaults.explored_faults is not None:
+            return fault in self.system.case_defaults.explored_faults
         if fault_traits(fault).category == PROMOTION:
             return can_promote(self.system)
         if fault not in DEFAULT_FAULTS:

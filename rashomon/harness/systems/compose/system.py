@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, ClassVar, Self
+from typing import Any, Self
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import ServiceMap
@@ -32,6 +32,7 @@ from rashomon.harness.systems.compose.roles import Role, is_sql_database, role_o
 from rashomon.harness.systems.executables.command_launcher import CLIENT_IMAGE
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Environment, Place
+from rashomon.harness.systems.traits import SystemTraits
 from rashomon.harness.systems.upgrades import problem_of_changes
 
 _DEFAULT_READY_SECONDS = 120.0
@@ -40,14 +41,17 @@ IMAGE = "image"
 
 
 class ComposeSystem(ExternalSystem):
-    """The base class of systems that run as a Compose project."""
+    """A system that runs as a Compose project."""
 
-    clusters: ClassVar[tuple[str, ...]] = ("docker", "local")
-    has_local_files = False
+    clusters = ("docker", "local")
     new_image = ""
     """The image that an upgrade has named."""
     client_image: Mapping[str, Any] = {}
     """The unpacked image that has the client program, if the description names one. Set when the cluster starts."""
+
+    @property
+    def traits(self) -> SystemTraits:
+        return super().traits._replace(needs_docker=True, has_local_files=False)
 
     @property
     def compose_path(self) -> Path:

@@ -21,15 +21,18 @@ from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines
 from rashomon.harness.systems.start_lines.scripts import LineScript, line_programs
+from rashomon.harness.systems.traits import SystemTraits
 
 _NOT_FOUND = 127
 _USER_ERROR = re.compile(r"\b(run|running) (\w+ )?as root\b|\broot\W? (user|privileges|execution)\b|\bchown: ")
 
 
 class StartLinesSystem(ExternalSystem):
-    """The base class of systems whose replicas are start lines."""
+    """A system whose replicas are start lines."""
 
-    membership_requirements = "a description with `run` instead of `start`"
+    @property
+    def traits(self) -> SystemTraits:
+        return super().traits._replace(membership_requirements="a description with `run` instead of `start`")
 
     @property
     def project(self) -> Path:

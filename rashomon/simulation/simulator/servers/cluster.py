@@ -44,7 +44,7 @@ class ServerCluster(BaseCluster):
         self.roles = system.roles
         self.changes_members = system.changes_members
         self.recognizes_repetitions = system.recognizes_repetitions
-        self.functions_without_request_id = system.functions_without_request_id
+        self.functions_without_request_id = system.client_kind.functions_without_request_id
         self.serving_replicas = tuple(filter(system.serves_clients, self.replicas))
         self.program_clocks = host.program_clocks
         self.real_disks = host.real_disks

@@ -161,7 +161,7 @@ class _ServerSimulation(Simulation):
     def after_phases(self) -> None:
         record_deaths(self.cluster, self.history)
         system = self.cluster.system
-        if not system.is_embedded:
+        if not system.traits.is_embedded:
             self.history.append(requests_sent(self._max_requests()))
         if system.has_own_client:
             responses: list[Response] = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from functools import partial
-from typing import Literal
+from typing import Literal, cast
 
 from rashomon.faults.targets import Status
 from rashomon.faults.timing import wait_until
@@ -107,7 +107,7 @@ class StatusPoller:
 
 
 class PolledSystem(ExternalSystem):
-    """The changes to a described system in virtual time. `polled` combines this class with that of a description."""
+    """A described system in virtual time. Only a description with `run` or `kinds` can run there."""
 
     poller: StatusPoller
 
@@ -136,5 +136,5 @@ class PolledSystem(ExternalSystem):
 
 def polled(system: System) -> PolledSystem:
     """Return a copy of a described system that takes its statuses from a `StatusPoller`, which the caller has to set."""
-    combined: type[PolledSystem] = type(type(system).__name__, (PolledSystem, type(system)), {})
-    return combined(system.options)
+    described = cast(ExternalSystem, system)
+    return PolledSystem(described.loaded, described.options)

@@ -69,7 +69,7 @@ def test_the_server_behind_a_launcher_saves_its_data(tmp_path: Path, launcher: s
     run = f"(while :; do sleep 1; done) & exec {PYTHON} $HERE/launcher.py {launcher} {PYTHON} $HERE/server.py {server}"
     http = {"port": 8000, "operations": {"role": {"request": "GET /"}}}
     (tmp_path / "store.yaml").write_text(json.dumps({"run": run, "http": http}))
-    with make_cluster("local", 1, load_external_system(str(tmp_path / "store.yaml"))()) as cluster:
+    with make_cluster("local", 1, load_external_system(str(tmp_path / "store.yaml"))) as cluster:
         assert wait_until(lambda: "running" in cluster.host.end_of_log("n1"), 60)
         shutdown = cluster.stop("n1", "SIGTERM", 60)
         log = cluster.host.end_of_log("n1")

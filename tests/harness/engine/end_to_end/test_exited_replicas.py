@@ -96,7 +96,7 @@ def describe_single_server(project: Path, script: str) -> Path:
 
 def test_a_replica_that_exits_at_its_first_start_is_not_restarted(tmp_path: Path) -> None:
     script = "[ -e tried ] || { touch tried; exit 5; }; exec $PYTHON -S $HERE/store.py 8000 data"
-    system = load_external_system(str(describe_single_server(tmp_path, script)))()
+    system = load_external_system(str(describe_single_server(tmp_path, script)))
     with make_cluster("local", 1, system) as cluster:
         wait_for(lambda: cluster.state("n1") == "down", 60)
         with pytest.raises(ClusterError, match="exit code 5"):
@@ -109,7 +109,7 @@ def test_a_replica_that_exits_while_the_first_run_begins_is_not_restarted(
 ) -> None:
     first_start = "touch tried; until [ -e $HERE/exit ]; do sleep 0.1; done; exit 5"
     script = f"[ -e tried ] || {{ {first_start}; }}; exec $PYTHON -S $HERE/store.py 8000 data"
-    system = load_external_system(str(describe_single_server(tmp_path, script)))()
+    system = load_external_system(str(describe_single_server(tmp_path, script)))
     with make_cluster("local", 1, system) as cluster:
         repair = cluster._repair
 

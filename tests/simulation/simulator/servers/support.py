@@ -51,7 +51,7 @@ class Machines:
         root.mkdir(parents=True)
         here.mkdir()
         (here / "system.yaml").write_text(f"run: exec sleep 1000{HTTP}")
-        system: ExternalSystem = load_external_system(str(here / "system.yaml"))()
+        system: ExternalSystem = load_external_system(str(here / "system.yaml"))
         self.world = BaseWorld(EventLoop(), dict.fromkeys(names, "server"), 1, SimulationSpec(cpus=cpus))
         self.site = Site(self.world, system, names, root, cleanup, audit=audit)
         self.disks = {name: ServerDisk(self.world, root / name, self.site.inodes, True) for name in names}
