@@ -7,6 +7,9 @@ arguments, two bugs of that node are measured.
 
 The real commands run with one job and otherwise with their default settings, on a campaign that names only the program and the
 workload. The CPU times include the nodes. The commands' time limits are in real time, so use an idle core.
+
+The search was developed against that node, so its figures overstate how well new bugs are found. They also vary
+severalfold with the seed. The search is not known to find `keeps-match-index`.
 """
 
 from __future__ import annotations

@@ -12,6 +12,13 @@ The search gets only the system and its options. The time is wall time from the 
 It includes the check of the client. With `--crashes`, the search continues until it has isolated the crash point, which is
 printed too. Use an idle machine.
 `scripts/install-systems` installs the systems.
+
+The figures overstate how well the search finds new bugs. It was developed with the seven main cases, `viewstore` and
+`crashstore`, and with one bug of `logstore`. A language model wrote `synodstore` without seeing the search, but the search
+has since been changed for some of its bugs. Most bugs are races, so a time can differ severalfold between searches.
+
+The search is not known to find `longest-log-wins` and `integers-as-floats` in `viewstore`, `longest-log-wins` in
+`synodstore`, or `short-header` in `logstore`.
 """
 
 from __future__ import annotations

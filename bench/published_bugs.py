@@ -6,6 +6,9 @@
 Neither Debian nor conda-forge has these versions of etcd and NATS, so give the path of the program. `scripts/install-systems`
 installs the other systems. Bugs are matched by their symptom. A search ends when it has shown all of them, or after its ten
 minutes. Use an idle machine.
+
+The search was tuned with the bugs 14370 and 14685 of etcd known. It is not known to find etcd's 13766 in 3.5.1, or its
+18055, 20271 and 20418 in 3.4.23.
 """
 
 from __future__ import annotations

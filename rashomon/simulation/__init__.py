@@ -20,7 +20,7 @@ The path of a search:
    `explore/subject_kinds.py` has the steps that differ between the three subjects.
 3. `shrink/` reduces a saved run to a minimal example.
 
-`selftest/` runs this search on the seeded bugs. docs/how-to/explore.md describes what a user can set.
+`selftest/` runs this search on the seeded bugs. `generate/__init__.py` describes what a user can set.
 
 Design decisions:
 

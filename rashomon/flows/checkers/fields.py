@@ -2,6 +2,9 @@
 
 A field is a path in a response, in which `*` stands for every element of an array, and `#` for every entry under a varying key.
 It has the sorted list of the values at that path. A last part in parentheses names a property, such as an array's length.
+
+The other properties are `(rows)` if each column has the usual values but in other rows, `(duplicates)` for the number of
+repeated values, `(equal to)` for the fields with the same value, and `(linked rows)` for the rows that share a value.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""Recognizes differences that correct applications have too. Each is reported in a note."""
+"""Recognizes differences that correct applications have too. Each is reported in a note.
+
+- Two deletions both succeed. A `POST` counts as a deletion if it removes rows, and a second one gets 404.
+- New rows record a failure. They are in a table that no serial trial uses, or have a value such as `cancelled` that no
+  serial trial has in that column.
+- A shared number has skipped an identifier, as a sequence does after a rollback.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Learns how much of each field the repetitions of a serial order agree on. That much is compared in all other trials."""
+"""Learns how much of each field the repetitions of a serial order agree on. That much is compared in all other trials.
+
+A field is compared exactly, unless the serial trials show that it varies or follows the clock:
+
+- Of a number, an amount or a time that accumulates across trials, only the change since the previous trial counts.
+- Of a list that accumulates, only the new rows count. The order of rows never counts.
+- Of a time, only the distance from the trial counts, such as `now + 30 d`.
+- A number that varies by less than 5%, and depends on the actions, counts as the closest serial value.
+- Of any other varying value, such as an ID, it only counts whether it is empty, and which other values it equals.
+- A field that only some repetitions have is not compared.
+"""
 
 from __future__ import annotations
 

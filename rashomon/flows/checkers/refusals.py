@@ -1,4 +1,8 @@
-"""Tells whether a response reports success, and which responses count as the same outcome."""
+"""Tells whether a response reports success, and which responses count as the same outcome.
+
+A refusal has a status from 400, GraphQL's `errors`, or a status or a kind of `Location` that no serial order gave. If the
+description has `refused`, unusual statuses and redirects below 400 count as successes instead.
+"""
 
 from __future__ import annotations
 

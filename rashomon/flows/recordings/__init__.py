@@ -9,6 +9,15 @@ flash_messages.py  refusals that only the next page shows
 rounds.py          the order of the flows, and their time
 search.py          the whole search of one run
 
+Limits of the replay:
+
+- A value that no response contains cannot be translated, such as a link in a mail or a one-time password.
+- The application's memory, files outside volumes, and directories in which it keeps files open are not restored.
+- A restore needs the database's superuser, whose login must be in the environment of its service.
+- A password is recognized, and hidden in the results, only by the English name of its field, by a password input in a
+  recorded page, or as a value of a login that no response shows.
+- Chrome leaves cookies out of a HAR file by default, so each user needs a separate file. Browsers leave out uploads.
+
 Limits of the comparisons:
 
 - A table of login sessions is not compared. A table holds login sessions if it gets a row without amounts for a new

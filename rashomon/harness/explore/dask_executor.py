@@ -11,6 +11,10 @@ modules that this process has imported are sent along. If a worker dies, Dask re
 
 A long call, such as a run on a real cluster, is a separate task. Its reports and the requests to stop it pass through the
 scheduler.
+
+A search in a real system runs one whole cluster on each thread of a worker. Its description needs `run` or `start`, and
+all machines need network namespaces. Environment variables are not sent. Checksums cover the description, its client, its
+programs and their libraries, so all machines should use one image.
 """
 
 from __future__ import annotations

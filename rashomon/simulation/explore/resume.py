@@ -2,6 +2,9 @@
 
 Each invocation writes only its own file, so explorations that run at the same time cannot damage each other's state.
 An exploration that is still running has reserved the seeds that it may use. Only numbers are taken from these files.
+
+A case keeps its 20 most recently failed seeds, also after a fix, and runs them in addition to `--runs`. A search is
+recognized by the content of its campaign, its modules and its description, but not by the installed libraries.
 """
 
 from __future__ import annotations

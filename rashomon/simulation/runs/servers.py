@@ -6,6 +6,10 @@ second time to see whether it repeats.
 This module also records the files and environment variables that the servers of a run in virtual time got from this machine.
 
 A replay uses their current versions. `inputs.json` has their hashes, so that the replay can say which of them have changed.
+
+Servers inherit only `PATH`, the variables of common runtimes such as `JAVA_*` and `RUST_*`, those that end in `LOG` or
+`LOG_LEVEL`, and those that the description or the client names. Their directories are `/rashomon-run/n1` and so on. Any
+other file that they change is a copy, which is removed after the run. This is not a sandbox for untrusted programs.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
 """Shrinking: reduces a run that has a finding to a minimal example. `report/narration/details.py` explains the result.
 
+The result is a scenario. It is not always a subset of the original run, because times are shifted, and faults and options
+are simplified. As a last resort, a related anomaly is accepted, such as a stale read instead of a lost write.
+
 The modules:
 
     shrink            the overall search, which shrinks the run itself and then similar small runs

@@ -3,7 +3,7 @@
 The program is traced with ptrace(2), and only one of its threads runs at a time. A seccomp filter stops that thread at each
 system call that could wait, or that reveals something that differs between two runs. A thread that would wait is parked, and
 the seed chooses the next thread. When all threads are parked, the program is known to be idle, and the caller can move the
-clock to the next event. docs/concepts/simulation.md describes the behavior; this table lists the modules from the top down.
+clock to the next event. docs/how-to/simulation.md describes the behavior; this table lists the modules from the top down.
 
 | module      | job |
 |---|---|
@@ -31,6 +31,20 @@ clock to the next event. docs/concepts/simulation.md describes the behavior; thi
 
 All modules can be imported on any platform. Only `support.unavailable_reason` may be called there.
 
+A program's wall clock starts at 2030-01-01, and its machine has two CPUs and 4 GiB of memory. Its working directory
+appears as `/rashomon-node`, and survives a kill. Variables that differ between terminals or CI jobs, such as `TERM`,
+`SSH_*` and `GITHUB_*`, are removed. A write to standard output always completes at once.
+
+A run repeats exactly with the same executable, libraries, environment and kind of CPU, unless the program depends on:
+
+- files outside its working directory that change, such as a cache in `/tmp`
+- timestamps and inode numbers of files, the order of a directory, or statistics in `/proc` (servers get repeatable ones)
+- the instructions `rdrand` and `rdseed`, or the number of the core that `cpuid` reports
+
+Virtual time cannot be used if `ptrace` is forbidden, if a thread computes for seconds or polls without sleeping, if a
+script starts a build tool, or if the program needs an unsupported system call such as `io_uring`. A container needs
+`--cap-add SYS_PTRACE --security-opt seccomp=unconfined`. The built-in system `mongodb` has a thread that spins.
+
 These features behave differently than in Linux, and the tracer does not detect that:
 
 - closing a descriptor on which another thread is blocked: ends that thread's call, usually with `EBADF`
@@ -51,7 +65,7 @@ Design decisions:
 **Virtual time uses ptrace and seccomp.** A preloaded library would be faster, but it needs a compiler and cannot reach
 statically linked programs, which includes most Go programs. The tracer also knows when every thread is waiting, so it
 never has to guess that a node is idle. If a program does something that the tracer cannot emulate, the run starts again
-in real time instead of reporting a violation. docs/concepts/simulation.md#programs-in-virtual-time lists these cases.
+in real time instead of reporting a violation.
 
 **A server changes only copies of the machine's files.** The tracer translates every path anyway, so it also implements
 the overlay (`simulation/virtual_time/overlay.py`). A mount would need user namespaces, which many machines forbid.

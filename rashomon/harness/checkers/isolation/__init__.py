@@ -17,6 +17,10 @@ Like Elle, it builds Adya's dependency graph and looks for the cycles that each 
     witnesses                                       find the transactions that make a proof self-contained
     of_runs                                         the checker class for runs
     durability                                      compare the acknowledged writes of a run with its final reads
+
+A blind write overwrites a key without reading it first. The order of blind writes needs a search, unless real time shows
+it. That search keeps all pairs of such writes, so 1024 MB suffice for about 2,500 transactions on 10 registers. Read
+uncommitted and read committed need no search. An undecided level affects the verdict only if it was required.
 """
 
 from __future__ import annotations

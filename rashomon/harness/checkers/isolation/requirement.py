@@ -1,4 +1,12 @@
-"""The isolation level that a history is required to satisfy, and the interpretation of the name that the user gave."""
+"""The isolation level that a history is required to satisfy, and the interpretation of the name that the user gave.
+
+A run requires the campaign's `checks.options.isolation.level`. Without it, an external system must satisfy the level of
+its option `isolation`, a linearizable protocol `strict-serializable`, and anything else read committed. A run of an SQL
+cluster checks each SQL level against its entry in `levels`.
+
+Two levels are not checked directly. `monotonic-atomic-view` is valid if read atomic holds, and `cursor-stability` if
+parallel snapshot isolation holds. Both are violated if read committed is, and are otherwise unknown.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ Design decisions:
 
 **Fast algorithms come first, and a search is the fallback.** Most models can be checked in O(n log n) if every value is
 written once, and the workloads are designed to do so. The search handles any model, within time and memory limits. Both
-are tested against brute force. docs/concepts/checker-limits.md has advice for hard histories.
+are tested against brute force. docs/how-to/check-a-history.md has advice for hard histories.
 
 Most models have an algorithm that takes O(n log n) time, where n is the number of operations on the key plus the number
 of elements read. Unknown outcomes do not slow it down. The algorithm applies under these conditions:
@@ -38,6 +38,9 @@ of elements read. Unknown outcomes do not slow it down. The algorithm applies un
 - `revisions`: The algorithm finds a contradiction, or can attribute each revision that no response accounts for to a
   change with an unknown outcome. It tries only a few such attributions.
 - `write-once`: Always.
+
+The search takes roughly linear time while few operations are pending at once. It may reach its limits with few distinct
+values and about 25 busy clients (five for a stack), or with dozens of unknown outcomes.
 """
 
 from __future__ import annotations

@@ -16,6 +16,13 @@ evidence. Every entry point gets its verdict through this module.
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
 A history that does not come from a run needs only the first condition.
+
+`minimum_operations: 0` drops the first two conditions, and a run without final reads drops the third and the fourth. A
+scenario drops all four by default. If a custom model declares neither `changes` nor `observations`, every function that
+was tried must succeed once.
+
+Some defects meet all conditions: a replica that refuses every request, old keys that can be read but no longer changed,
+an element that a queue drops during a `dequeue` with an unknown outcome, and a log that forgets its committed offsets.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """Counts all acknowledged operations that the final reads show to be lost, whereas a finding shows only a few.
 
-A model names its rule from `loss_rules.py` in the trait `lost_operations_rule`. `docs/concepts/anomalies.md` defines
-when an operation counts as lost. Apart from sorting, counting takes time linear in the number of operations.
+A model names its rule from `loss_rules.py` in the trait `lost_operations_rule`. Apart from sorting, counting takes
+time linear in the number of operations.
+
+A write is lost if all final reads of its key missed it, and there were at least two. In a history without final reads,
+two consecutive operations must miss it, or one must find something newer without it. The write only counts as a stale
+read if a client later saw a value that may have overwritten it, or removed the written value.
 
 The count is a lower bound. It covers only keys that have a violation and at least two final reads, and leaves out
 writes that a later write may have overwritten. Locks and appended strings are not counted.

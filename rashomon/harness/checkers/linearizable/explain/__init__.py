@@ -6,4 +6,8 @@
 - `values`: tracks which values operations write and observe.
 - `explainer`: the steps that depend on the model. A model overrides them in `models/<name>/explain.py`.
 - `sentences/`: explanations that several models share.
+
+A finding with `minimal: true` lists operations that are a violation whatever else happened. Each of them is needed, or
+wrote a value that another one saw. If a limit cuts the reduction short, the verdict stands, but the finding has
+`minimal: false` and may lack an operation.
 """
