@@ -35,8 +35,6 @@ nav:
       - tutorial/read-a-report.md
       - tutorial/test-your-service.md
       - tutorial/find-and-shrink.md
-      - tutorial/write-a-node.md
-      - tutorial/test-an-application.md
   - How-to guides:
       - how-to/write-a-campaign.md
       - how-to/inject-faults.md
@@ -53,14 +51,11 @@ nav:
       - how-to/use-in-ci.md
       - how-to/test-a-flask-store.md
       - how-to/use-the-runner.md
-      - how-to/find-races-in-a-recording.md
       - how-to/find-races.md
       - how-to/test-a-maelstrom-program.md
       - how-to/check-a-history.md
-      - how-to/explore.md
-      - how-to/shrink-and-replay.md
-      - how-to/replay-a-server.md
-      - how-to/write-a-protocol.md
+      - how-to/simulation.md
+      - how-to/write-an-extension.md
   - Replication course:
       - course/README.md
       - course/primary-backup.md
@@ -78,13 +73,9 @@ nav:
       - course/availability.md
   - Concepts:
       - concepts/verdicts.md
-      - concepts/consistency-report.md
       - concepts/anomalies.md
-      - concepts/comparing-states.md
       - concepts/consistency-models.md
       - concepts/clusters.md
-      - concepts/simulation.md
-      - concepts/checker-limits.md
       - concepts/known-bugs.md
       - concepts/glossary.md
   - Reference:

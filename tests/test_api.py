@@ -1,4 +1,4 @@
-"""The public names, and the examples of docs/how-to/write-a-protocol.md."""
+"""The public names, and the examples of docs/how-to/write-an-extension.md."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def test_the_manual_names_all_of_them() -> None:
 @pytest.mark.long
 def test_the_examples_of_the_manual_run_together(tmp_path: Path) -> None:
     for title in ("tickets.py", "cut_clients.py", "tickets.yaml"):
-        (tmp_path / title).write_text(example("how-to/write-a-protocol.md", title), "utf-8")
-    exec(example("how-to/write-a-protocol.md", "my_traits.py"), {"__name__": "my_traits"})
+        (tmp_path / title).write_text(example("how-to/write-an-extension.md", title), "utf-8")
+    exec(example("how-to/write-an-extension.md", "my_traits.py"), {"__name__": "my_traits"})
     done = subprocess.run(
         [sys.executable, "-m", "rashomon", "run", "tickets.yaml"],
         cwd=tmp_path,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import tomllib
 from collections.abc import Iterator
 from importlib import import_module
@@ -10,10 +11,11 @@ from pathlib import Path
 
 import pytest
 from click import Command
+from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
-from rashomon.cli.main import COMMANDS
+from rashomon.cli.main import COMMANDS, main
 from rashomon.harness.fault_catalog import FAULTS
 from tests.support import ROOT
 from tests.support.manual import DOCS, example
@@ -200,7 +202,8 @@ def has_examples(page: Path) -> bool:
 # tests/cli/end_to_end/ runs the tutorial. The other pages need Docker or a database; end-to-end tests use their example files.
 NOT_RUN_HERE = (
     "tutorial/*",
-    "test-a-*.md",
+    "test-a-database.md",
+    "test-a-flask-store.md",
     "describe-a-service.md",
     "how-to/search.md",
     "test-crash-recovery.md",
@@ -223,7 +226,7 @@ def test_commands_print_what_the_page_shows(
 
 @pytest.mark.long
 def test_the_example_protocol_is_correct_after_the_described_fix(tmp_path: Path) -> None:
-    page = "how-to/write-a-protocol.md"
+    page = "how-to/write-an-extension.md"
     lines = example(page, "copies.py").splitlines(keepends=True)
     first = next(index for index, line in enumerate(lines) if "self.machine.queries" in line)
     if_query, reply, elif_not_n1, reject = lines[first : first + 4]
@@ -235,3 +238,13 @@ def test_the_example_protocol_is_correct_after_the_described_fix(tmp_path: Path)
     (result,) = execute([Step("rashomon explore mine/copies.yaml --runs 20")], tmp_path, activated_environment())
     assert result.problem is None
     assert snapshot("no finding in 20 runs") in wording(" ".join(result.output.split()))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "arguments", re.findall(r"`rashomon (run .* --only .*)`", (DOCS / "concepts/known-bugs.md").read_text("utf-8"))
+)
+def test_the_command_of_a_known_bug_selects_a_case_that_expects_a_violation(arguments: str) -> None:
+    result = CliRunner().invoke(main, [*shlex.split(arguments), "--dry-run"])
+    assert result.exit_code == 0, result.output
+    assert "\nexpect: violation\n" in result.output

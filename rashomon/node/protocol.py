@@ -29,7 +29,7 @@ The host, which is the real replica or the simulator, guarantees the following:
 docs/reference/python-api.md also describes the attributes of both classes.
 
 This example is a protocol for a single replica that survives a kill. It omits `on_message`, `on_timer` and `status`,
-which every protocol must also define. docs/how-to/write-a-protocol.md has a complete example for three replicas::
+which every protocol must also define. docs/how-to/write-an-extension.md has a complete example for three replicas::
 
     class Alone(Protocol):
         name = "alone"

@@ -13,7 +13,7 @@ DOCUMENTED_PATHS = {
     "rashomon.node.examples.one_value:FirstValueWins": PROTOCOLS,
     "rashomon.node.examples.one_value:OneAcceptor": PROTOCOLS,
     "rashomon.node.examples.total_order:TotalOrder": PROTOCOLS,
-    # docs/how-to/write-a-protocol.md imports these two as base classes.
+    # docs/how-to/write-an-extension.md imports these two as base classes.
     "rashomon.faults.processes:Kill": FAULTS,
     "rashomon.node.protocols.raft:Raft": PROTOCOLS,
 }

@@ -145,7 +145,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
 def test_an_external_system_and_a_fault_class_of_the_user(local: None, tmp_path: Path) -> None:
     (tmp_path / "store.py").write_text(STORE_PROGRAM)
     (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION)
-    (tmp_path / "cut_by_hand.py").write_text(example("how-to/write-a-protocol.md", "cut_clients.py"))
+    (tmp_path / "cut_by_hand.py").write_text(example("how-to/write-an-extension.md", "cut_clients.py"))
     rashomon("up store.yaml --replicas 2")
     for fault in ("partition --target n1 --block refuse", "cut_by_hand:CutClients", "kill --target n2"):
         assert "\n  verified: " in rashomon(f"fault {fault}")

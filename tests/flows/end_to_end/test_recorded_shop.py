@@ -1,4 +1,4 @@
-"""The tutorial's shop is recorded with `rashomon up --record`, and the recording is searched for races."""
+"""The manual's shop is recorded with `rashomon up --record`, and the recording is searched for races."""
 
 from __future__ import annotations
 
@@ -48,16 +48,16 @@ def output_of(shop: Path, *arguments: str, expect: int) -> str:
     return output
 
 
-def assert_as_in_tutorial(output: str, marker: str) -> None:
-    """Compare the output with the tutorial's first block that contains the marker."""
-    blocks = CODE_BLOCK.finditer((DOCS / "tutorial" / "test-an-application.md").read_text("utf-8"))
+def assert_as_in_guide(output: str, marker: str) -> None:
+    """Compare the output with the guide's first block that contains the marker."""
+    blocks = CODE_BLOCK.finditer((DOCS / "how-to" / "find-races.md").read_text("utf-8"))
     shown = next(block["text"] for block in blocks if marker in block["text"])
     assert matches(f"...{shown}", output), output
 
 
 def record(recorder: subprocess.Popen[str], use: Callable[[str], None], ending: signal.Signals) -> None:
-    """Make the tutorial's recording."""
-    assert_as_in_tutorial(recorder_output(recorder, use, ending), "recording at")
+    """Make the guide's recording."""
+    assert_as_in_guide(recorder_output(recorder, use, ending), "recording at")
 
 
 def recorder_output(recorder: subprocess.Popen[str], use: Callable[[str], None], ending: signal.Signals) -> str:
@@ -154,7 +154,7 @@ def test_clicking_through_the_shop_finds_the_coupon_race(shop: Path, monkeypatch
     with Browser(find_browser(), shop.parent / "browser") as browser:
         record(start(shop, *RECORD), partial(click_through, browser), signal.SIGINT)
     monkeypatch.setenv("SHOP_BUG", "coupon-race")
-    assert_as_in_tutorial(output_of(shop, *EXPLORE, expect=1), "race between POST")
+    assert_as_in_guide(output_of(shop, *EXPLORE, expect=1), "race between POST")
     (saved,) = shop.glob("results/recorded/*-explore/finding-*.yaml")
     assert "violation, as expected" in output_of(shop, "run", str(saved), expect=0)
     assert_no_secrets_in_results(shop)

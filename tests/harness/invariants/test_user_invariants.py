@@ -178,7 +178,7 @@ def test_recorded_actions_are_checked(tmp_path: Path, monkeypatch: pytest.Monkey
         check_recorded_actions(SPEC, UserRaft, files, 2**63)
 
 
-# ---- the example of docs/how-to/write-a-protocol.md, through the commands
+# ---- the example of docs/how-to/write-an-extension.md, through the commands
 
 RULE = "a read sees all acknowledged writes"
 BUG = "a bug in the invariants of CheckedCopies: CopiesInvariants.on_message raised KeyError: 'cuont' (checked.py, line"
@@ -188,9 +188,9 @@ LOCAL = "cluster: local\nduration_seconds: 2\nchecks: {checkers: [invariants]}"
 @pytest.fixture
 def example(tmp_path: Path) -> Path:
     protocol, invariants = (
-        manual.example("how-to/write-a-protocol.md", title) for title in ("copies.py", "checked.py")
+        manual.example("how-to/write-an-extension.md", title) for title in ("copies.py", "checked.py")
     )
-    campaign = manual.example("how-to/write-a-protocol.md", "copies.yaml").replace(
+    campaign = manual.example("how-to/write-an-extension.md", "copies.yaml").replace(
         "copies:Copies", "checked:CheckedCopies"
     )
     (tmp_path / "copies.py").write_text(protocol, "utf-8")

@@ -1,4 +1,4 @@
-"""The tutorial's shop, in containers: it survives every fault of every service, unless one of its bugs is switched on."""
+"""The manual's shop, in containers: it survives every fault of every service, unless one of its bugs is switched on."""
 
 from __future__ import annotations
 
@@ -80,6 +80,20 @@ def test_a_retry_without_the_key_creates_an_order_twice(tmp_path: Path, monkeypa
     assert {finding["anomaly"] for check in results["checks"] for finding in check["findings"]} == {"created twice"}
 
 
+@needs_docker
+@pytest.mark.long
+@pytest.mark.timeout(600)  # four runs of the project
+def test_the_search_finds_the_duplicate_as_the_manual_shows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    require_networks()
+    shop = shutil.copytree(SHOP, tmp_path / "shop", ignore=shutil.ignore_patterns("results"))
+    monkeypatch.setenv("SHOP_BUG", "retry-without-key")
+    command = [sys.executable, "-m", "rashomon", "explore", "shop.yaml", "--runs", "4"]
+    done = subprocess.run(command, cwd=shop, capture_output=True, text=True, timeout=590, check=False)
+    blocks = (block["text"] for block in CODE_BLOCK.finditer((DOCS / "how-to" / "find-races.md").read_text("utf-8")))
+    (shown,) = (text for text in blocks if "created twice" in text)
+    assert done.returncode == 1 and matches(shown, done.stdout), done.stdout + done.stderr
+
+
 REGRESSION_TEST = """
 import pytest
 
@@ -107,7 +121,7 @@ def test_the_race_is_found_as_the_manual_shows_and_becomes_a_regression_test(
     monkeypatch.setenv("ADMIN_PASSWORD", "open-sesame")
     monkeypatch.setenv("SHOP_BUG", "coupon-race")
     output = output_of("rashomon", "explore", "coupons.yaml", "--runs", "1")
-    page = DOCS / "tutorial" / "test-an-application.md"
+    page = DOCS / "how-to" / "find-races.md"
     blocks = (block["text"] for block in CODE_BLOCK.finditer(page.read_text("utf-8")))
     (shown,) = (text for text in blocks if "race between redeem" in text)
     assert matches(f"...{shown}...", output), output
@@ -129,5 +143,5 @@ def test_the_race_is_found_as_the_manual_shows_and_becomes_a_regression_test(
 
 
 @pytest.mark.parametrize("name", ["recorded.yaml", "shop.yaml", "break-shop.yaml", "coupons.yaml"])
-def test_the_tutorial_shows_the_real_files(name: str) -> None:
-    assert example("tutorial/test-an-application.md", name) == (SHOP / name).read_text("utf-8")
+def test_the_guide_shows_the_real_files(name: str) -> None:
+    assert example("how-to/find-races.md", name) == (SHOP / name).read_text("utf-8")
