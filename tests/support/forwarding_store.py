@@ -1,64 +1,75 @@
-"""A store whose backups forward requests to the primary, but serve stale reads if they cannot reach it.
+"""A store on ports of localhost in which one replica has the data, and the others forward requests to it until it responds.
 
-Usage: forwarding_store.py PORT PRIMARY_PORT
+    python3 forwarding_store.py PORT PRIMARY_PORT VARIANT
+
+A forwarder numbers its writes. In the variant `correct`, the primary ignores a write unless its number is higher than the last
+one. In `last-only`, it ignores only a repetition of the last write, which is enough as long as requests arrive in order.
 """
 
-import contextlib
-import sqlite3
+from __future__ import annotations
+
+import itertools
 import sys
 import threading
-import time
+from contextlib import suppress
+from http.client import HTTPConnection, HTTPException
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import requests
-from flask import Flask, request
-
-port, primary = sys.argv[1:]
-db = sqlite3.connect(f"data/{port}.db", isolation_level=None, check_same_thread=False)
-db.execute("PRAGMA synchronous = EXTRA")  # by default, a power loss can undo the last commit
-db.execute("CREATE TABLE IF NOT EXISTS kv (key PRIMARY KEY, value)")
-lock = threading.Lock()
-app = Flask(__name__)
+LOCK = threading.Lock()
+NUMBERS = itertools.count(1)
+VALUE_BY_PATH = {}
+LAST_NUMBER_BY_FORWARDER = {}
 
 
-def sql(statement, *arguments):
-    with lock:
-        return db.execute(statement, arguments).fetchall()
-
-
-def read_locally(key):
-    rows = sql("SELECT value FROM kv WHERE key = ?", key)
-    return rows[0][0] if rows else ("not found", 404)
-
-
-@app.route("/kv/<key>", methods=["GET", "PUT"])
-def serve(key):
-    if port != primary:
-        url = f"http://localhost:{primary}/kv/{key}"
+def forward(method, path, body):
+    headers = {"Forwarder": PORT, "Number": str(next(NUMBERS))}
+    while True:
+        connection = HTTPConnection("127.0.0.1", int(PRIMARY_PORT), timeout=0.2)
         try:
-            response = requests.request(request.method, url, data=request.get_data(), timeout=0.5)
-            return response.content, response.status_code
-        except requests.RequestException:
-            if request.method == "GET":  # stay available
-                return read_locally(key)
-            return "no primary", 503
-    if request.method == "GET":
-        return read_locally(key)
-    sql("REPLACE INTO kv VALUES (?, ?)", key, request.get_data(as_text=True))
-    return "ok"
+            with suppress(OSError, HTTPException):
+                connection.request(method, path, body, headers)
+                response = connection.getresponse()
+                return response.status, response.read()
+        finally:
+            connection.close()
 
 
-@app.get("/all")
-def dump():
-    return dict(sql("SELECT * FROM kv"))
+def is_new(forwarder, number):
+    last = LAST_NUMBER_BY_FORWARDER.get(forwarder, 0)
+    if number == last or (number < last and VARIANT == "correct"):
+        return False
+    LAST_NUMBER_BY_FORWARDER[forwarder] = number
+    return True
 
 
-def copy_from_primary():
-    while port != primary:
-        time.sleep(1)
-        with contextlib.suppress(requests.RequestException):
-            copy = requests.get(f"http://localhost:{primary}/all", timeout=1).text
-            sql("REPLACE INTO kv SELECT key, value FROM json_each(?)", copy)
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        size = int(self.headers.get("Content-Length", 0))
+        if len(body := self.rfile.read(size)) < size:
+            return
+        with LOCK:
+            status, result = self.execute(body) if PORT == PRIMARY_PORT else forward(self.command, self.path, body)
+        with suppress(OSError):
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(result)))
+            self.end_headers()
+            self.wfile.write(result)
+
+    do_PUT = do_GET
+
+    def execute(self, body):
+        forwarder = self.headers.get("Forwarder")
+        if self.command == "GET":
+            return (200, VALUE_BY_PATH[self.path]) if self.path in VALUE_BY_PATH else (404, b"no such key")
+        if forwarder is None or is_new(forwarder, int(self.headers["Number"])):
+            VALUE_BY_PATH[self.path] = body
+        return 200, b"ok"
+
+    def log_message(self, *arguments):
+        pass
 
 
-threading.Thread(target=copy_from_primary, daemon=True).start()
-app.run(port=int(port))
+if __name__ == "__main__":
+    PORT, PRIMARY_PORT, VARIANT = sys.argv[1:]
+    ThreadingHTTPServer.request_queue_size = 128
+    ThreadingHTTPServer(("127.0.0.1", int(PORT)), Handler).serve_forever()

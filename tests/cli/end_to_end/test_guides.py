@@ -33,7 +33,7 @@ def follow(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory):
 
 
 def test_a_store_is_described_and_searched(follow, tmp_path: Path) -> None:
-    shutil.copy(ROOT / "tests/support/forwarding_store.py", tmp_path / "store.py")
+    shutil.copy(ROOT / "tests/support/stale_backup_store.py", tmp_path / "store.py")
     follow("describe-a-service.md", "search.md")
 
 
