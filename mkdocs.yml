@@ -97,4 +97,5 @@ nav:
       - reference/http.md
       - reference/python-api.md
       - reference/compatibility.md
+      - reference/upgrading.md
   - Benchmarks: benchmarks.md

@@ -11,7 +11,7 @@ from pydantic import BaseModel, Field
 
 from docs.tools import parts, python_api, reference
 from docs.tools.examples import Step, activated_environment, execute, matches, steps_of
-from docs.tools.markdown import from_docstring, options_table
+from docs.tools.markdown import first_sentence, from_docstring, options_list
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.report.markdown import markdown_table
 
@@ -22,42 +22,64 @@ def test_the_reference_is_current() -> None:
     assert outdated == [], "run `make reference`"
 
 
+@pytest.mark.lint
+def test_the_reference_is_short() -> None:
+    words = sum(len(page.read_text("utf-8").split()) for page in reference.REFERENCE.glob("*.md"))
+    assert words <= 21_000, "leave details to `--help`, `rashomon list` and docstrings"
+
+
 def test_options_are_listed_with_type_default_and_description() -> None:
     class Options(BaseModel):
         mode: Literal["sync", "async"] = Field(default="sync", description="when to reply")
         share: float | None = Field(default=None, gt=0, le=0.9, description="`null` means all")
-        count: int = Field(default=3, ge=1, le=10**9, description="how many")
+        count: int = Field(default=3, ge=1, le=10**9, description="How many. At least one.")
         keys: list[str] = Field(description="the keys")
 
-    assert options_table(Options).splitlines() == snapshot(
+    assert options_list(Options).splitlines() == snapshot(
         [
-            "| Option | Default | Description |",
-            "| --- | --- | --- |",
-            "| `mode` | `sync` | When to reply. (`sync`, `async`) |",
-            "| `share` |  | `null` means all. (number, ≤ 0.9) |",
-            "| `count` | `3` | How many. |",
-            "| `keys` | required | The keys. (list) |",
+            "- `mode` (`sync`, `async`; default `sync`): When to reply.",
+            "- `share` (number; ≤ 0.9): `null` means all.",
+            "- `count` (default `3`): How many.",
+            "- `keys` (required; list): The keys.",
         ]
     )
+    assert options_list(Options, only=["mode", "count"], full=["count"], undescribed=["mode"]) == snapshot(
+        "- `count` (default `3`): How many. At least one.\n\nFurther keys: `mode: sync` (or `async`)."
+    )
+    with pytest.raises(ValueError, match="has no field cuont"):
+        options_list(Options, full=["cuont"])
+
+
+@pytest.mark.parametrize(
+    ("text", "first"),
+    [
+        ("One\nline. Two.", "One line."),
+        ("Waits 0.5 s; then stops. Two.", "Waits 0.5 s; then stops."),
+        ("Runs `cd .. && ls` (e.g. once). Two.", "Runs `cd .. && ls` (e.g. once)."),
+        ("a phrase\n\nTwo.", "A phrase."),
+    ],
+)
+def test_the_first_sentence_ends_outside_code_and_parentheses(text: str, first: str) -> None:
+    assert first_sentence(text) == first
 
 
 def test_a_shared_option_is_described_once_and_each_part_has_its_own_default() -> None:
-    page = parts.shared_options(FAULTS) + parts.sections(FAULTS)
-    assert page.count("| `links` |") == 1
+    page = parts.shared_options(FAULTS) + parts.sections(FAULTS, describes_options=True)
+    assert page.count("- `links`") == 1
     defaults_by_fault = {section.split("`")[0]: section for section in page.split("## `")}
     assert "`target: all`, `from`, `to`, `links: replicas`" in defaults_by_fault["latency"]
     assert "`target: one`, `from`, `to`, `links: replicas`" in defaults_by_fault["slow"]
-    assert "As in [`restart`](#restart): `rolling: true`" in defaults_by_fault["upgrade"]
+    assert "`rolling: true`" in defaults_by_fault["upgrade"]
 
 
-def test_a_brief_part_has_only_the_first_paragraph_of_its_docstring() -> None:
-    assert "fsync" in parts.sections(FAULTS).split("## `kill`")[1].split("| Option")[0]
-    assert "fsync" not in parts.sections(FAULTS, brief=["kill"]).split("## `kill`")[1].split("| Option")[0]
+def test_a_part_has_only_the_first_sentence_of_its_docstring_unless_it_is_listed_as_full() -> None:
+    assert "fsync" in parts.sections(FAULTS, full=["kill"]).split("## `kill`")[1].split("Options:")[0]
+    assert "fsync" not in parts.sections(FAULTS).split("## `kill`")[1].split("Options:")[0]
 
 
 def test_the_options_of_a_part_can_be_listed_with_only_their_defaults() -> None:
-    section = parts.sections(FAULTS, defaults_only=["kill"]).split("## `kill`")[1].split("## `")[0]
-    assert "Options: `target: one`, `power: false`" in section and "| Option" not in section
+    section = parts.sections(FAULTS).split("## `kill`")[1].split("## `")[0]
+    assert "Options: `target: one`, `power: false`" in section and "- `power`" not in section
 
 
 class Base:
@@ -87,7 +109,7 @@ def test_an_option_without_a_description_is_an_error() -> None:
         undocumented: int = 1
 
     with pytest.raises(ValueError, match=r"Options\.undocumented"):
-        options_table(Options)
+        options_list(Options)
 
 
 def test_a_bar_does_not_end_a_table_cell() -> None:

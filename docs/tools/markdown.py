@@ -10,20 +10,19 @@ import re
 import textwrap
 import types
 import typing
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 from pydantic_core import to_jsonable_python
 
-from rashomon.harness.report.markdown import markdown_table
-
 _TYPE_NAMES = {bool: "boolean", int: "integer", float: "number", str: "string", type(None): "null"}
 _BOUNDS = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
 _SANITY_BOUND = 1000
-_UNTYPED_DEFAULTS = ("", "required")
 _EXAMPLE = re.compile(r"(such as|as in|Example:) `|As in \[")
+_SENTENCE_END = re.compile(r"`[^`]*`|\([^)]*\)|(?P<end>\. )")
+"""Matches code and parentheses too, so that a period within them ends no sentence."""
 _UNITS_BY_SUFFIX = {"seconds": "seconds", "ms": "milliseconds"}
 
 
@@ -54,8 +53,19 @@ def from_docstring(docstring: str | None) -> str:
     return "\n\n".join(_blocks(inspect.cleandoc(docstring or "").splitlines()))
 
 
-def first_paragraph(text: str) -> str:
-    return text.partition("\n\n")[0]
+def first_sentence(text: str) -> str:
+    text = " ".join(text.partition("\n\n")[0].split())
+    ends = (match.start() for match in _SENTENCE_END.finditer(text) if match["end"])
+    return sentence(text[: next(ends, None)])
+
+
+def names(words: Iterable[str]) -> str:
+    return ", ".join(f"`{word}`" for word in words)
+
+
+def definitions(meanings: Mapping[str, str]) -> str:
+    """Format a list of names, each with its meaning."""
+    return "\n".join(f"- `{name}`: {sentence(meaning)}" for name, meaning in meanings.items())
 
 
 def _blocks(lines: list[str]) -> Iterator[str]:
@@ -102,57 +112,82 @@ def _paragraph(lines: list[str]) -> str:
     return re.sub(r"\n(?=[-*] |1\. )", "\n\n", text, count=1)  # a list needs a blank line before it
 
 
-def options_table(
-    model: type[BaseModel],
-    heading: str = "Option",
-    only: Collection[str] | None = None,
-    described_by: type[BaseModel] | None = None,
-    without: Collection[str] = (),
-) -> str:
-    """Format the fields of a pydantic model with their types, defaults and descriptions."""
-    rows = [row for row in option_rows(model, described_by) if row.name not in without]
-    return rows_table([row for row in rows if only is None or row.name in only], heading)
-
-
-class OptionRow(NamedTuple):
-    """An option, with its other fields formatted as Markdown."""
+class Option(NamedTuple):
+    """An option or a key, with its description formatted as Markdown."""
 
     name: str
     default: str
+    facts: tuple[str, ...]
+    """Whether the option is required, its type or choices, and its bounds."""
     description: str
+    choices: tuple[str, ...]
+
+    def as_item(self) -> str:
+        facts = [*self.facts, f"default `{self.default}`"] if self.default else self.facts
+        details = f" ({'; '.join(facts)})" if facts else ""
+        return f"- `{self.name}`{details}: {self.description}"
+
+    def with_default(self) -> str:
+        if not self.default:
+            return f"`{self.name}`"
+        others = [choice for choice in self.choices if choice != f"`{self.default}`"]
+        return f"`{self.name}: {self.default}`" + (f" (or {', '.join(others)})" if others else "")
 
 
-def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = None) -> list[OptionRow]:
-    """Describe the fields of a pydantic model. A type other than string is added unless the default or an example shows it.
+def options_list(
+    model: type[BaseModel],
+    *,
+    only: Collection[str] | None = None,
+    without: Collection[str] = (),
+    full: Collection[str] = (),
+    undescribed: Collection[str] = (),
+    described_by: type[BaseModel] | None = None,
+) -> str:
+    """Format the fields of a pydantic model as a list. Those in `undescribed` follow it, with only their defaults."""
+    if unknown := {*(only or ()), *full, *undescribed} - {
+        option.name for option in options_of(model, (), described_by)
+    }:
+        raise ValueError(f"{model.__qualname__} has no field {', '.join(sorted(unknown))}")
+    options = [option for option in options_of(model, full, described_by) if option.name not in without]
+    options = [option for option in options if only is None or option.name in only]
+    text = "\n".join(option.as_item() for option in options if option.name not in undescribed)
+    others = ", ".join(option.with_default() for option in options if option.name in undescribed)
+    return f"{text}\n\nFurther keys: {others}." if others else text
+
+
+def defaults(model: type[BaseModel], without: Collection[str] = ()) -> str:
+    """Format only the names and the defaults of the fields of a pydantic model."""
+    return ", ".join(option.with_default() for option in options_of(model) if option.name not in without)
+
+
+def options_of(
+    model: type[BaseModel], full: Collection[str] = (), described_by: type[BaseModel] | None = None
+) -> list[Option]:
+    """Describe the fields of a pydantic model with their first sentence, and those in `full` with all sentences.
 
     A field without a description takes that of the field with the same name in `described_by`. If there is none, this raises
     `ValueError`, so that no option can be missing from the manual.
     """
-    rows = []
+    options = []
     for name, field in model.model_fields.items():
         description = field.description or (described_by or model).model_fields.get(name, field).description
         if not description:
             raise ValueError(f"{model.__module__}.{model.__qualname__}.{name} needs a Field(description=...)")
-        default, description = _default(field), sentence(description)
+        key = field.alias or name
+        description = sentence(description) if key in full else first_sentence(description)
         if unit := _UNITS_BY_SUFFIX.get(name.rpartition("_")[2]):  # the name already says it
             description = re.sub(rf", in {unit}(?=[.:;,])", "", description)
+        default = _default(field)
+        facts = ["required"] if field.is_required() else []
         kind = type_name(field.annotation).removesuffix(" or null")
-        choices = re.findall(r"`[^`]+`", kind)
-        if choices:
+        if choices := re.findall(r"`[^`]+`", kind):
             is_evident = all(choice in description for choice in choices)
         else:
-            has_example = bool(_EXAMPLE.search(description))
-            is_evident = default not in _UNTYPED_DEFAULTS or bool(unit) or has_example or kind == "string"
-        if facts := [*([] if is_evident or not kind else [kind]), *_bounds(field)]:
-            description += f" ({', '.join(facts)})"
-        rows.append(OptionRow(field.alias or name, default, description))
-    return rows
-
-
-def rows_table(rows: Iterable[OptionRow], heading: str = "Option") -> str:
-    """Format options as a table, or as an empty string if there are none."""
-    cells = [(f"`{row.name}`", row.default, row.description) for row in rows]
-    return markdown_table((heading, "Default", "Description"), cells) if cells else ""
+            is_evident = bool(default or unit or _EXAMPLE.search(description)) or kind in ("", "string")
+        if not is_evident:
+            facts.append(kind)
+        options.append(Option(key, default, (*facts, *_bounds(field)), description, tuple(choices)))
+    return options
 
 
 def type_name(annotation: Any) -> str:
@@ -183,14 +218,14 @@ def _bounds(field: FieldInfo) -> list[str]:
 
 def _default(field: FieldInfo) -> str:
     if field.is_required():
-        return "required"
+        return ""
     default = field.get_default(call_default_factory=True)
     items = default if isinstance(default, list | tuple) and not hasattr(default, "_fields") else [default]
     if not all(isinstance(item, str | int | float | dict) for item in items) or default in ("", [], (), {}):
         return ""
     if isinstance(default, float):
-        return f"`{default:.10g}`"
-    return f"`{default if isinstance(default, str) else json.dumps(to_jsonable_python(default))}`"
+        return f"{default:.10g}"
+    return default if isinstance(default, str) else json.dumps(to_jsonable_python(default))
 
 
 def class_definition(kind: type) -> ast.ClassDef:
@@ -211,13 +246,13 @@ def attributes(kind: type) -> Iterator[tuple[str, ast.AnnAssign | ast.Assign, st
                 yield name, statement, str(value.value) if isinstance(value, ast.Constant) else ""
 
 
-def fields_table(kind: type, without: Collection[str] = ()) -> str:
+def fields_list(kind: type, without: Collection[str] = (), full: Collection[str] = ()) -> str:
     """Format the fields of a dataclass that is stored as JSON. Raises `ValueError` if a field has no docstring."""
-    rows = []
+    meanings = {}
     for name, _, docstring in attributes(kind):
         if name in without:
             continue
         if not docstring:
             raise ValueError(f"{kind.__module__}.{kind.__qualname__}.{name} needs a docstring")
-        rows.append((f"`{name}`", sentence(docstring)))
-    return markdown_table(("Field", "Description"), rows)
+        meanings[name] = docstring if name in full else first_sentence(docstring)
+    return definitions(meanings)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import rashomon
-from docs.tools.markdown import attributes, class_definition, code_block, first_paragraph, from_docstring
+from docs.tools.markdown import attributes, class_definition, code_block, first_sentence, from_docstring, names
 
 # Each exported name with the members that users call or implement. Members that only Rashomon uses are left out, so that
 # adding a hook to a base class does not add to the stable API.
@@ -77,16 +77,8 @@ SECTIONS = {
     },
 }  # fmt: skip
 
-# The classes and members that get only the first paragraph of their docstring, mostly because a guide explains them.
-BRIEF = frozenset({
-    "CampaignResults.assert_as_expected", "CampaignResults.client_bugs", "RunResult", "ClusterResult.assert_valid",
-    "Recorder", "CheckResult.assert_valid", "Finding.sentence", "Finding.minimal", "Limits", "Model.problem", "Protocol",
-    "Io", "Request", "Status", "Outcome", "Invariants", "Machine", "System", "Workload", "Fault",
-    "CampaignCase", "HistoryOperation", "Client", "InteractiveCluster.stop", "Model.partition",
-})  # fmt: skip
-
-# The sections for authors of new parts. They list the stable members, and leave their descriptions to `help()`.
-DECLARATIONS_ONLY = ("Checkers", "Protocols", "State machines", "Systems and clients", "Workloads", "Faults")
+# The classes whose members are described. The members of the other classes are only declared, and left to `help()`.
+DESCRIBED = ("InteractiveCluster", "Reply", "RecordedOperation", "CheckResult", "Finding", "Model", "Protocol")
 
 # The exported names that the page only lists.
 SUPPORTING = (
@@ -103,11 +95,12 @@ def public_names() -> str:
     parts = []
     for title, members_by_name in SECTIONS.items():
         parts.append(f"## {title}")
-        is_detailed = title not in DECLARATIONS_ONLY
         for name, members in members_by_name.items():
-            parts += [f"### `{name}`", *describe(getattr(rashomon, name), members.split(), is_detailed=is_detailed)]
-    supporting = f"`help()` describes these classes: {', '.join(f'`{name}`' for name in SUPPORTING)}."
-    return "\n\n".join(filter(None, [*parts, "## Supporting classes", supporting]))
+            parts += [
+                f"### `{name}`",
+                *describe(getattr(rashomon, name), members.split(), is_detailed=name in DESCRIBED),
+            ]
+    return "\n\n".join([*parts, "## Supporting classes", f"{names(SUPPORTING)}."])
 
 
 def describe(value: Any, members: Sequence[str], *, is_detailed: bool = True) -> Iterator[str]:
@@ -116,10 +109,10 @@ def describe(value: Any, members: Sequence[str], *, is_detailed: bool = True) ->
         definition = ast.parse(textwrap.dedent(inspect.getsource(value))).body[0]
         assert isinstance(definition, ast.FunctionDef)
         yield code_block(textwrap.wrap(_signature(definition), 100, subsequent_indent="    "), "python")
-        yield from_docstring(ast.get_docstring(definition))
+        yield _summary(ast.get_docstring(definition))
         return
     kind = class_definition(value)
-    yield _text(kind.name, ast.get_docstring(kind))
+    yield _summary(ast.get_docstring(kind))
     items = {name: (_declaration(statement), text) for name, statement, text in attributes(value)}
     for method in kind.body:
         if isinstance(method, ast.FunctionDef) and (docstring := ast.get_docstring(method)):
@@ -127,18 +120,13 @@ def describe(value: Any, members: Sequence[str], *, is_detailed: bool = True) ->
     if missing := set(members) - set(items):
         raise ValueError(f"{kind.name} has no documented member {', '.join(sorted(missing))}")
     if is_detailed:
-        yield "\n\n".join(_item(items[name][0], _text(f"{kind.name}.{name}", items[name][1])) for name in members)
+        yield "\n".join(f"- `{items[name][0]}`: {_summary(items[name][1])}" for name in members)
     elif members:
         yield code_block([items[name][0] for name in members])
 
 
-def _text(name: str, docstring: str | None) -> str:
-    text = from_docstring(docstring)
-    return first_paragraph(text) if name in BRIEF else text
-
-
-def _item(declaration: str, text: str) -> str:
-    return f"- `{declaration}`: {textwrap.indent(text, '    ').lstrip()}"
+def _summary(docstring: str | None) -> str:
+    return first_sentence(from_docstring(docstring))
 
 
 def _declaration(statement: ast.AnnAssign | ast.Assign) -> str:

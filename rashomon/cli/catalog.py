@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from itertools import chain
-from typing import Any
+from typing import Any, get_args, get_origin
 
 import click
 from pydantic import BaseModel
@@ -19,6 +19,8 @@ from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import FAULTS
+from rashomon.harness.spec.nemesis import FaultChoice, FaultStream
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import all_bugs
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Protocol
@@ -27,6 +29,9 @@ from rashomon.node.registry import Registry, UnknownName, unknown_name
 
 Entry = tuple[str, str, type[BaseModel] | None]
 """One item of a listing: its name, its description, and its options class (None if it has no options)."""
+
+_KEYS_WITH_OWN_SYNTAX = ("systems", "workloads", "faults")
+"""The keys of a campaign that are parsed into classes whose fields are not keys."""
 
 
 def describe_protocol(name: str, protocol: type[Protocol]) -> str:
@@ -97,6 +102,46 @@ def _systems() -> Iterator[Entry]:
         yield path.stem, system.description.description, system.Options
 
 
+def _keys(annotation: Any, prefix: str, listed: dict[type, str], without: Collection[str] = ()) -> Iterator[Entry]:
+    """Yield each YAML key within a type, named by its path. Those in `without` are left out.
+
+    `listed` has the prefix of each section that has been yielded, so that a recurring section only refers to it.
+    """
+    for argument in get_args(annotation):
+        yield from _keys(argument, f"{prefix}NAME." if get_origin(annotation) is dict else prefix, listed)
+    if not (isinstance(annotation, type) and issubclass(annotation, BaseModel)):
+        return
+    if listed.setdefault(annotation, prefix) != prefix:
+        yield f"{prefix}*", f"The same keys as {listed[annotation]}*", None
+        return
+    annotation.model_rebuild()  # resolves forward references
+    for name, field in annotation.model_fields.items():
+        if name in without:
+            continue
+        path = prefix + (field.alias or name)
+        has_plain_default = isinstance(field.default, str | int | float) and field.default != ""
+        title = f"{path}: {json.dumps(field.default)}" if has_plain_default else path
+        yield title, field.description or RunSpec.model_fields.get(name, field).description or "", None
+        if path not in _KEYS_WITH_OWN_SYNTAX:
+            yield from _keys(field.annotation, f"{path}.", listed)
+
+
+def _campaign_keys() -> Iterator[Entry]:
+    from rashomon.harness.campaign.cases import CampaignEntry  # slow to import
+    from rashomon.harness.campaign.load import _File
+
+    yield from _keys(_File, "", {})
+    yield from _keys(CampaignEntry, "", {}, without=["names", "absent_without_faults"])
+    yield from _keys(FaultStream, "faults.NAME.", {}, without=["choices"])
+    yield from _keys(FaultChoice, "faults.NAME.", {}, without=["fault", "options", "stated"])
+
+
+def _description_keys() -> Iterator[Entry]:
+    from rashomon.harness.systems.description import Description  # slow to import
+
+    return _keys(Description, "", {})
+
+
 ENTRIES_BY_TOPIC: Mapping[str, Callable[[], Iterator[Entry]]] = {
     "campaigns": _campaigns,
     "systems": _systems,
@@ -106,6 +151,8 @@ ENTRIES_BY_TOPIC: Mapping[str, Callable[[], Iterator[Entry]]] = {
     "workloads": _workloads,
     "checkers": lambda: _entries(CHECKERS, lambda name, checker: str(checker.question)),
     "models": lambda: chain(_entries(MODELS, lambda name, model: _functions(model.functions)), describe_models()),
+    "campaign-keys": _campaign_keys,
+    "description-keys": _description_keys,
 }
 """For each topic of `rashomon list`, the function that yields its entries."""
 
@@ -118,6 +165,8 @@ TOPIC_SUMMARIES: Mapping[str, str] = {
     "workloads": "Workloads, which generate the operations that clients send.",
     "checkers": "Checkers, each with the question that it decides about a history.",
     "models": "Models and isolation levels that a history can be checked against.",
+    "campaign-keys": "The keys of a campaign file.",
+    "description-keys": "The keys of a system description.",
 }
 """The line that `rashomon list` prints about each topic when it is called without an argument."""
 
@@ -127,7 +176,7 @@ TOPIC_SUMMARIES: Mapping[str, str] = {
 def list_command(topic: str | None) -> None:
     """List the available campaigns, systems, faults and other parts, with their options.
 
-    TOPIC is campaigns, systems, bugs, machines, faults, workloads, checkers or models.
+    TOPIC is campaigns, systems, bugs, machines, faults, workloads, checkers, models, campaign-keys or description-keys.
 
     Examples:
 

@@ -64,6 +64,15 @@ class Clock(Fault):
 
     In an external system, the wall clock of all the replica's processes jumps forward or backward, and jumps back to
     true time when the fault is healed. The skew survives a restart.
+
+    This needs Linux 5.9 or later on x86-64, but not root, and also works with statically linked programs. Reading a clock
+    then costs a system call, which can fail with `EINTR` if a signal handler lacks `SA_RESTART`. After healing, a program
+    can stall for as long as the offset, so keep the offset below `recovery_seconds`.
+
+    Clients, scripts other than `prepare` and `run`, 32-bit programs and programs without thread-local storage keep the true
+    time. So do the timestamps of files and packets, and the CPU's time stamp counter. Absolute deadlines of
+    `timer_settime`, message queues, priority-inheriting locks, `futex_waitv` and io_uring expire early or late by the
+    offset, so do not trust a stall in a program that uses them.
     """
 
     name = "clock"

@@ -109,6 +109,9 @@ class Restart(ProcessFault):
     The fault is verified by checking that each target exited after the signal. A replica that is still running after
     `stop_seconds` is killed, which counts as a crash. Behind a launcher, such as `runuser`, the signal goes to the
     process that listens.
+
+    The signal reaches neither shells nor child processes. A rolling restart stops, and counts as unverified, if a replica
+    is not ready within `ready_seconds`.
     """
 
     name = "restart"
@@ -268,6 +271,9 @@ class Upgrade(Restart):
 
     The fault is verified by reading the options from the environment of each restarted replica. In addition, its command
     line must have changed, or a script that starts a replica must use a changed option.
+
+    Clients keep the old options. If the new version exits before any replica has responded with it, the verdict is
+    `unknown`, because the installation may be at fault. A later crash is a violation.
     """
 
     name = "upgrade"

@@ -115,6 +115,9 @@ class ScriptFault(Fault):
 
     The output of `verify` becomes the evidence. After `heal`, `verify` must exit with 1. If `inject` or `heal` fails or
     times out, the run fails without a verdict on the system.
+
+    The scripts cannot see or signal the replica's processes: use `kill`, `pause` or `restart` for that. The fault is
+    skipped if a target is down or paused. At the end of a run, all healing must finish within 30 seconds.
     """
 
     name = "script"

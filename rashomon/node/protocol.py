@@ -26,7 +26,7 @@ The host, which is the real replica or the simulator, guarantees the following:
   client's timeout expires. The client then retries it, unless `recognizes_repetitions` is false: see `Request`.
 
 `help(rashomon.Protocol)` describes the handlers, and `help(rashomon.Io)` describes the operations that they can use.
-docs/reference/python-api.md also describes the attributes of both classes.
+docs/reference/python-api.md also lists the attributes of both classes.
 
 This example is a protocol for a single replica that survives a kill. It omits `on_message`, `on_timer` and `status`,
 which every protocol must also define. docs/how-to/write-an-extension.md has a complete example for three replicas::

@@ -23,4 +23,11 @@ files. The overlay of `simulation/virtual_time/` does not fit, because it needs 
 
 **Syncs do not reach the disk.** Otherwise the kernel would sync the whole disk at every kill, which takes seconds on a busy
 machine. A simulated power loss depends only on the order of the calls, as for built-in replicas, whose files are in memory.
+
+Restarts:
+
+Replicas that restart together keep the order of their lines, and the `sleep` commands between them. If a replica has a line
+for its restarts, clean stops happen one after the other, so that one replica knows that it was the last. The exit of a
+restarted replica is `unknown` instead of a finding if an earlier replica was not running, or if a clean-up or a setup command
+between the lines was skipped.
 """

@@ -143,6 +143,22 @@ def test_lists(what: str) -> None:
         assert word in wording(result.output)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("topic", "text"),
+    [
+        ("campaign-keys", "recovery_seconds: 60.0 How long the cluster may take"),
+        ("campaign-keys", "faults.NAME.trigger.is The change to `file`"),
+        ("description-keys", "http.operations.NAME.result The path of the result"),
+        ("description-keys", "http.operations.NAME.missing.* The same keys as http.operations.NAME.refused.*"),
+    ],
+)
+def test_keys_are_listed_by_their_path(topic: str, text: str) -> None:
+    result = rashomon("list", topic)
+    assert result.exit_code == 0
+    assert text in " ".join(result.output.split())
+
+
 INSTALLED = """
 from rashomon import System
 

@@ -29,4 +29,6 @@ Limits of the comparisons:
   `quiet_seconds` to wait for them. Workers in other services are waited for.
 - If Docker cannot list a container's changed files within 30 seconds, a note names a possible SQLite database there.
   The verdict is then `unknown` only if a writing request succeeds without changing a row.
+
+A request is paired with at most 60 earlier requests, and at most 200 requests may lie between two users who compete.
 """

@@ -1,4 +1,9 @@
-"""The schema of an assertion in a system description. `engine/assertions.py` runs assertions."""
+"""The schema of an assertion in a system description. `engine/assertions.py` runs assertions.
+
+The last attempt decides. If its output was still changing in the last third of the attempts, the verdict is `unknown`. A `grep`
+without a match, and a pipe that `head` has closed, are not failures. In a script that `run` only calls, a failure is
+recognized only by its message on standard error.
+"""
 
 from __future__ import annotations
 

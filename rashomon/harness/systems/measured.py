@@ -1,4 +1,10 @@
-"""The schema of the key `measured` in a system description. `runs/measurement.py` measures these values."""
+"""The schema of the key `measured` in a system description. `runs/measurement.py` measures these values.
+
+To time a failover, Rashomon pauses the leader, or each replica in turn, for 45 seconds or more. If the description has
+`promote`, or the replicas exchange no heartbeats, it assumes after a few seconds that no failover comes. A search makes a
+fault of the leader last twice as long as the failover, and waits three times as long as a restart and a failover for the
+recovery.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Parses the times of a history, which are numbers or dates, and infers their unit and their origin."""
+"""Parses the times of a history, which are numbers or dates, and infers their unit and their origin.
+
+An integer that is too large to be seconds is nanoseconds, or milliseconds since 1970. The integer `time` of an event is in
+nanoseconds, unless one of the first 100 client events has a float or a date. Either all dates have a time zone, or none has.
+"""
 
 from __future__ import annotations
 
