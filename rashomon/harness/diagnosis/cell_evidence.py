@@ -78,7 +78,7 @@ ZEROS = (
 
 
 def name_of_fault(kind: str) -> str:
-    return kind if kind in _PLURAL_BY_KIND else f"{kind} fault"
+    return kind if kind in _PLURAL_BY_KIND else f"{kind} fault".removeprefix("other ")
 
 
 def faults_in_plural(kind: str) -> str:

@@ -74,6 +74,7 @@ ANSWERS = {
     ],
     "Not linearizable: stale read without any fault; also no progress after a crash.": [violation(STALL, STALE_READ)],
     "Violation: no progress after a crash.": [VALID, violation(STALL)],
+    "Violation: no progress after a fault.": [violation(replace(STALL, faults=["other"]))],
     "Violation: data was missing during a network fault.": [violation(replace(LOSS, model="", is_confirmed=False))],
     "A violation was found.": [VALID, ("violation", None)],
 }
