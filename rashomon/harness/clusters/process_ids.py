@@ -1,6 +1,7 @@
 """Identifies processes by pid and start time, because the operating system reuses pids.
 
-The start time is read from /proc on Linux, and with `ps` on other systems.
+The start time is read from /proc on Linux, and with `ps` on other systems. psutil's `create_time` cannot replace it: on Linux
+that value changes when the clock is set, so a later command would take a running harness for dead and remove its cluster.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 The file may be old, damaged or written by another program, so parsing never fails. A missing or unusable value becomes
 the default of its field. If a string field holds another JSON value, that value is converted to JSON text. Control
 characters in strings are left for the display code to escape.
+
+pydantic's `TypeAdapter` rejects a whole record if a required field is damaged, which would lose findings.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ def test_a_store_is_learned_although_its_readme_names_a_published_port(tmp_path)
     shutil.copy(styled_store.__file__, tmp_path / "store.py")
     services = {
         f"node{number}": {
-            "image": shop_image("PYTHON_IMAGE", "python:3.12-slim"),
+            "image": shop_image("PYTHON_IMAGE", "python:3.15-slim"),
             "command": f"python3 /store.py n{number} envelope",
             "volumes": ["./store.py:/store.py:ro"],
             "ports": [f"1800{number}:8000"],
