@@ -9,6 +9,7 @@ from graphlib import TopologicalSorter
 import pytest
 
 from rashomon.harness import word_lists
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import System
 from tests.support import structure
 
@@ -99,6 +100,7 @@ LONG_FILES = {
 
 MAX_SYNTAX_NODES = 1_640_183
 MAX_WORD_LISTS = 231
+MAX_RUN_SPEC_FIELDS = 42
 MAX_SYSTEM_MEMBERS = 59
 
 # Class names that are defined more than once, each time for the same concept.
@@ -147,6 +149,10 @@ def test_system_gets_no_further_members() -> None:
     assert len(members) <= MAX_SYSTEM_MEMBERS, (
         "add a field to a record in `systems/traits.py`, or define a `typing.Protocol` as in `systems/abilities.py`"
     )
+
+
+def test_the_spec_of_a_run_gets_no_further_fields() -> None:
+    assert len(RunSpec.model_fields) <= MAX_RUN_SPEC_FIELDS, "add the option to a workload, `checks` or `clients`"
 
 
 def test_classes_share_a_name_only_for_the_same_concept() -> None:

@@ -87,12 +87,16 @@ class KeyProbe:
             self.write_key(key)
         value = self.sender.new_value()
         attempt = self.send("write", key, value)
-        deadline = timing.monotonic() + self.sender.timings.visibility_limit(_EFFECT_SECONDS)
-        while attempt.outcome.type == "ok" and timing.monotonic() < deadline:
-            for reader in dict.fromkeys([*self.writers, *self.sender.replicas]):
-                if self.send("read", key, replica=reader).outcome.result == value:
-                    return WrittenKey(key, value, reader)
-            timing.sleep(_POLL_SECONDS)
+        replicas = dict.fromkeys([*self.writers, *self.sender.replicas])
+
+        def find_reader() -> str | None:
+            return next(
+                (name for name in replicas if self.send("read", key, replica=name).outcome.result == value), None
+            )
+
+        seconds = self.sender.timings.visibility_limit(_EFFECT_SECONDS)
+        if attempt.outcome.type == "ok" and (reader := timing.read_until(find_reader, bool, seconds, _POLL_SECONDS)):
+            return WrittenKey(key, value, reader)
         raise Unconfirmed(f"no key could be prepared for it: a write got {attempt}")
 
     def read_until(self, written: WrittenKey, is_awaited: Callable[[Attempt], bool]) -> Attempt | None:

@@ -77,7 +77,9 @@ class FlowPhases(Phases):
         """
         super().__init__(*arguments, **options)
         # No client could retry a trial for a replay. The checker of flows itself requires that each action has succeeded.
-        self._spec = self._spec.model_copy(update={"must_succeed": [], "must_succeed_after": [], "must_read": []})
+        self.active_run.spec = self._spec.model_copy(
+            update={"must_succeed": [], "must_succeed_after": [], "must_read": []}
+        )
         self._share_ends = deadline
         self._deadline = deadline + overtime_seconds
         self._stopped = threading.Event()

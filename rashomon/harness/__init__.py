@@ -7,7 +7,7 @@ These files follow one run in containers from the command to the verdict. Read t
 | step | files |
 |---|---|
 | from the command to a spec | `cli/run.py`, `campaign/cases.py`, `spec/run.py` |
-| the run and its phases | `runs/run.py`, `runs/real.py`, `engine/phases.py` |
+| the run and its phases | `runs/run.py`, `runs/real.py`, `engine/phases.py`, `engine/run_part.py` |
 | the clients | `workloads/register.py`, `workloads/client_process.py` |
 | a replica | `node/protocol.py`, `node/app.py` |
 | the faults | `engine/nemesis.py`, `engine/injector.py`, `faults/fault.py`, `faults/partitions.py` |

@@ -7,13 +7,14 @@ points writes it between the crashes instead, to meet the rotation and compactio
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
+from contextlib import contextmanager
 
-from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.runtime import History, Tick
+from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.history.ballast import VALUES_PER_MIB, BallastEnd, BallastRecord, vanished_keys
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import shorten
+from rashomon.harness.workloads.ballast_writer import MAX_WRITERS, BallastWriter, with_ballast_values
 
 _SECONDS = 30.0
 _SECONDS_WITH_CRASHES = 60.0
@@ -26,22 +27,34 @@ _COPIES = 8
 _MAX_ERROR_LENGTH = 120
 
 
-class Ballast:
-    """The ballast of one run. `free_bytes` is the smaller of the free disk space and the free memory."""
-
-    def __init__(self, spec: RunSpec, clients: Clients, history: History, free_bytes: float, tick: Tick) -> None:
-        self._spec = spec
-        self._clients = clients
-        self._writers = clients.ballast_writers
-        self._runtime = clients.runtime
-        self._history = history
-        self._tick = tick
+class Ballast(RunPart):
+    def before_work(self, run: ActiveRun) -> None:
+        run.show_phase("writing filler data")
+        self._run = run
+        self._clients = run.clients
+        self._runtime = run.runtime
+        self._history = run.history
         self._error = ""
-        self._mib = int(min(spec.ballast_mib, free_bytes / 2**20 / _COPIES / spec.replicas))
+        self._writers = run.clients.replace_first(MAX_WRITERS, BallastWriter)
+        run.clients.adapt_task = with_ballast_values
+        run.clients.is_preparing = lambda: not self._is_complete()
+        self._mib = int(min(self.spec.ballast_mib, run.environment.free_bytes() / 2**20 / _COPIES / self.spec.replicas))
         for number, writer in enumerate(self._writers):
             writer.remaining = len(range(number, self._mib * VALUES_PER_MIB, len(self._writers)))
+        if not self.spec.nemesis.point_streams:
+            run.is_abandoned = not self._write_before_faults()
 
-    def write_before_faults(self) -> bool:
+    @contextmanager
+    def during_work(self, run: ActiveRun) -> Iterator[None]:
+        if self.spec.nemesis.point_streams:
+            self._await_writes()
+        yield
+
+    def _tick(self, seconds_left: float) -> bool:
+        is_work_done = self._run.is_work_done
+        return self._run.tick(seconds_left) and not (is_work_done and is_work_done())
+
+    def _write_before_faults(self) -> bool:
         """Write the ballast and read it back. Return False if the store is full, so that the run has to end."""
         with self._clients.running([writer.write_ballast() for writer in self._writers]):
             end = self._watch_writes()
@@ -53,7 +66,7 @@ class Ballast:
         self._finish(end)
         return end not in ("refused", "vanished")
 
-    def await_writes(self) -> None:
+    def _await_writes(self) -> None:
         """Wait until the running clients have written the ballast."""
         self._history.note("filler data is written between the crashes, so a store that evicts it seems to lose writes")
         if self._runtime.wait(_SECONDS_WITH_CRASHES, self._is_complete, self._tick):
@@ -62,7 +75,7 @@ class Ballast:
             self._finish("slow" if self._tick(0.0) else "stopped")
 
     def _is_complete(self) -> bool:
-        return not self._clients.is_writing_ballast()
+        return all(writer.remaining <= 0 for writer in self._writers)
 
     @property
     def _written_mib(self) -> float:
@@ -97,7 +110,7 @@ class Ballast:
 
     def _make_room(self) -> bool:
         """Free some of the ballast for the workload. Return False if the store refuses even these small writes."""
-        values = math.ceil(self._spec.clients.concurrency / len(self._writers))  # each connection needs buffers
+        values = math.ceil(self.spec.clients.concurrency / len(self._writers))  # each connection needs buffers
         with self._clients.running([writer.make_room(values) for writer in self._writers]) as tasks:
             self._runtime.wait(_PATIENCE_SECONDS, lambda: not tasks.running(), self._tick)
             self._error = max(writer.error for writer in self._writers) if tasks.running() else ""
@@ -110,7 +123,7 @@ class Ballast:
     def _finish(self, end: BallastEnd) -> None:
         for writer in self._writers:
             writer.remaining = 0
-        if end == "complete" and self._mib < self._spec.ballast_mib:
+        if end == "complete" and self._mib < self.spec.ballast_mib:
             end = "no space"
         error = shorten(self._error, _MAX_ERROR_LENGTH) if end == "refused" else ""
         self._history.append(BallastRecord(int(self._written_mib), end, error).as_event())

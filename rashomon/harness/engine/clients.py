@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from typing import TypeVar
 
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.harness.engine.ordering import StepOrder
@@ -12,7 +13,6 @@ from rashomon.harness.engine.runtime import TaskRuntime, Tasks
 from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
-from rashomon.harness.workloads.ballast_writer import MAX_WRITERS, BallastWriter, with_ballast_values
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,
@@ -29,6 +29,8 @@ from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.probe_client import ProbeClient
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
+
+_Client = TypeVar("_Client", bound=WorkloadClient)
 
 
 class Clients:
@@ -55,7 +57,6 @@ class Clients:
         functions_without_request_id: Collection[str] = (),
         recognizes_refusals: bool = False,
         is_cluster_gone: Callable[[], bool] = lambda: False,
-        has_ballast: bool = False,
         doubts_empty_deletes: bool = False,
         redirects_to_leader: bool = False,
     ) -> None:
@@ -93,9 +94,12 @@ class Clients:
         )
         self.activity = self._context.activity
         self.lock_holders: LockHolders | None = None
-        self._has_ballast = has_ballast
+        self.adapt_task: Callable[[Task[None]], Task[None]] = lambda task: task
+        """Wraps the task of each client, to change operations between the history and the store."""
+        self.is_preparing: Callable[[], bool] = lambda: False
+        """Returns whether some clients have yet to begin the workload. The run's duration starts afterwards."""
+        self._pace = Pace(seed, spec.concurrency, spec.rate_per_second, spec.bursts_at, spec.spread)
         self._clients = self._initial_clients(scenario, order)
-        self.ballast_writers = [client for client in self._clients if isinstance(client, BallastWriter)]
 
     def _initial_clients(self, scenario: ScenarioSpec | None, order: StepOrder | None) -> list[ClientProcess]:
         """Create the clients that `start` starts."""
@@ -104,20 +108,23 @@ class Clients:
         spec = self._spec
         if spec.idle:
             return []
-        pace = Pace(self._context.seed, spec.concurrency, spec.rate_per_second, spec.bursts_at, spec.spread)
         workload = self._context.workload
         if workload.holds_leases(workload.options.model_dump()):
             locks = SharedLocks(self._context)
             self.lock_holders = locks.holders
-            return [LeaseClient(self._context, process, pace, locks) for process in range(spec.concurrency)]
+            return [LeaseClient(self._context, process, self._pace, locks) for process in range(spec.concurrency)]
         readers = spec.readers(len(self._context.replicas))
-        classes: dict[int, type[WorkloadClient]] = {}
-        if self._has_ballast:
-            classes |= dict.fromkeys(range(MAX_WRITERS), BallastWriter)
-        classes |= dict.fromkeys(readers, DedicatedReader)
         return [
-            classes.get(process, WorkloadClient)(self._context, process, pace) for process in range(spec.concurrency)
+            (DedicatedReader if process in readers else WorkloadClient)(self._context, process, self._pace)
+            for process in range(spec.concurrency)
         ]
+
+    def replace_first(self, count: int, client_class: type[_Client]) -> list[_Client]:
+        """Replace the ordinary clients among the first `count`, before `start`. Return the new clients."""
+        for process, client in enumerate(self._clients[:count]):
+            if type(client) is WorkloadClient:
+                self._clients[process] = client_class(self._context, process, self._pace)
+        return [client for client in self._clients if isinstance(client, client_class)]
 
     def watch_faults(self, is_fault_near: Callable[[], bool]) -> None:
         self._context.is_fault_near = is_fault_near
@@ -127,13 +134,7 @@ class Clients:
 
     def start(self) -> None:
         for client in self._clients:
-            self._tasks.start(client.name, self._as_sent(client.run()))
-
-    def _as_sent(self, task: Task[None]) -> Task[None]:
-        return with_ballast_values(task) if self._has_ballast else task
-
-    def is_writing_ballast(self) -> bool:
-        return any(writer.remaining > 0 for writer in self.ballast_writers)
+            self._tasks.start(client.name, self.adapt_task(client.run()))
 
     @contextmanager
     def running(self, preparations: Sequence[Task[None]]) -> Iterator[Tasks]:
@@ -141,7 +142,7 @@ class Clients:
         tasks = self.runtime.tasks()
         try:
             for number, task in enumerate(preparations):
-                tasks.start(f"client-{number}", self._as_sent(task))
+                tasks.start(f"client-{number}", self.adapt_task(task))
             yield tasks
         finally:
             tasks.stop()
@@ -227,5 +228,5 @@ class Clients:
         self._clients += readers
         tasks = self.runtime.tasks()
         for reader in readers:
-            tasks.start(reader.name, self._as_sent(reader.run()))
+            tasks.start(reader.name, self.adapt_task(reader.run()))
         tasks.join(timeout_seconds + self._spec.timeout_seconds * 2 * self._spec.attempts + 2.0)

@@ -222,7 +222,7 @@ class InteractivePhases(Phases):
         super()._heal()
         for problem in problems:
             self._history.note(f"not healed: {problem}")
-        self._unhealed += problems
+        self.active_run.unhealed += problems
 
     def _heal_requested_faults(self) -> list[str]:
         try:

@@ -12,18 +12,21 @@ from __future__ import annotations
 
 import threading
 from collections import Counter, defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.randomness import rng_for
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.services import services_of
-from rashomon.harness.engine.phase_inputs import PhaseEnvironment
+from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.errors import BadInput, announce
 from rashomon.harness.history.events import HARNESS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.maintenance import maintenance_tasks, perform_task, problem_of_maintenance
+from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task, Wait
 
 _PAUSE_SECONDS = (0.2, 1.8)
@@ -54,19 +57,15 @@ class _FailureWarnings:
 _warnings = _FailureWarnings()
 
 
-class Maintenance:
-    """Performs tasks during a `with` block. Each attempt has its own thread, so that a hanging task delays no other."""
+class Maintenance(RunPart):
+    """Performs tasks until the faults are healed. Each attempt has its own thread, so that a hanging task delays no other."""
 
-    def __init__(self, spec: RunSpec, environment: PhaseEnvironment) -> None:
+    def __init__(self, spec: RunSpec, system: System) -> None:
         """Prepare the tasks. Raises `BadInput` if they cannot run, as in a replay on another kind of cluster."""
-        self._spec = spec
-        self._cluster = environment.cluster
-        self._history = environment.history
-        self._system: ExternalSystem = environment.cluster.system  # type: ignore[attr-defined]
-        if problem := problem_of_maintenance(spec, self._system):
+        super().__init__(spec, system)
+        if problem := problem_of_maintenance(spec, system):
             raise BadInput(problem)
-        self._tasks = maintenance_tasks(self._system, spec.maintenance)
-        self._threads = environment.runtime.tasks()
+        self._tasks = maintenance_tasks(system, spec.maintenance)
         self._stopped = threading.Event()
         self._lock = threading.Lock()
         self._pending: dict[tuple[str, str], int] = {}
@@ -74,10 +73,19 @@ class Maintenance:
         self._errors_by_task: dict[str, list[str]] = defaultdict(list)
         """The error of each attempt, which is empty after a success."""
 
-    def __enter__(self) -> None:
+    @contextmanager
+    def during_work(self, run: ActiveRun) -> Iterator[None]:
+        self._cluster = run.cluster
+        self._history = run.history
+        self._system: ExternalSystem = run.cluster.system  # type: ignore[attr-defined]
+        self._threads = run.runtime.tasks()
         self._threads.start("maintenance", self._schedule())
+        try:
+            yield
+        finally:
+            self._stop()
 
-    def __exit__(self, *exception: object) -> None:
+    def _stop(self) -> None:
         """Kill the running commands, abandon the pending requests, and note the tasks that never succeeded."""
         self._threads.stop()
         self._threads.join(_STOP_SECONDS)
@@ -89,7 +97,7 @@ class Maintenance:
         self._report_failures()
 
     def _schedule(self) -> Task[None]:
-        rng = rng_for(self._spec.seed, "maintenance")
+        rng = rng_for(self.spec.seed, "maintenance")
         weights = [task.weight for task in self._tasks.values()]
         replicas = [replica for replica in self._cluster.replicas if self._system.serves_clients(replica)]
         while not (yield Wait(rng.uniform(*_PAUSE_SECONDS))):
@@ -132,6 +140,6 @@ class Maintenance:
             if all(errors):
                 note = f'the maintenance task "{name}" never succeeded: {errors[0]}'
                 self._history.note(note)
-                _warnings.record_failures(self._spec.system.name, name, len(errors), note)
+                _warnings.record_failures(self.spec.system.name, name, len(errors), note)
             else:
-                _warnings.record_success(self._spec.system.name, name)
+                _warnings.record_success(self.spec.system.name, name)

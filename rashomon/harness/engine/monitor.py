@@ -39,6 +39,8 @@ from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.targets import latest_members
 from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.clusters.hosts.host import LogTimes
+from rashomon.harness.clusters.promotions import Promotions
+from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.history.events import harness_event
 from rashomon.harness.history.faults import EXITED
@@ -73,6 +75,25 @@ class RunCluster(Cluster, Protocol):
     @property
     def known_members(self) -> tuple[str, ...]:
         """The cached result of the last call to `members`. Querying all replicas before each operation would be too slow."""
+
+    @property
+    def serving_replicas(self) -> tuple[str, ...]:
+        """The replicas to which clients can send operations."""
+
+    @property
+    def routers(self) -> tuple[str, ...]: ...
+
+    @property
+    def promotions(self) -> Promotions | None: ...
+
+    @property
+    def supervisor(self) -> Supervisor | None: ...
+
+    @property
+    def restart_seconds(self) -> float:
+        """How much longer the healing of a fault may take because real replicas have to start."""
+
+    def hint_for_stall(self) -> str: ...
 
     def deaths(self) -> list[Death]:
         """Return the replicas that have exited unexpectedly since the last call. Replicas stopped by `kill` are not

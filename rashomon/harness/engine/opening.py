@@ -1,4 +1,4 @@
-"""Starts the clients and the faults of a run. The first fault can meet an empty store, or one that is full of ballast.
+"""Starts the clients and the faults of a run.
 
 Usually, the clients first have to create something that a fault can damage. The time that they need counts toward the quiet
 time at the start of the schedule, so only a slow system or an entry of `accept` makes the run longer.
@@ -6,14 +6,8 @@ time at the start of the schedule, so only a slow system or an entry of `accept`
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-
 from rashomon.harness.checkers.run.error_counts import count_errors
-from rashomon.harness.engine.ballast import Ballast
-from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
-from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
-from rashomon.harness.engine.runtime import Tick
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
@@ -44,53 +38,28 @@ def has_default_schedule(spec: RunSpec) -> bool:
 
 
 class Opening:
-    def __init__(
-        self,
-        spec: RunSpec,
-        environment: PhaseEnvironment,
-        controls: PhaseControls,
-        clients: Clients,
-        nemesis: Nemesis,
-        tick: Tick,
-        must_end: Callable[[], bool],
-    ) -> None:
-        self.has_failed = False
-        """Whether the store did not keep its ballast, so that the run has to end."""
+    def __init__(self, run: ActiveRun) -> None:
         self.head_start_seconds = 0.0
         """The part of the schedule that was over when the nemesis started."""
-        self._spec = spec
-        self._clients = clients
-        self._nemesis = nemesis
-        self._must_end = must_end
-        self._history = environment.history
-        self._formation_seconds = controls.formation_seconds
-        self._healing_seconds = _MAX_HEALING_SECONDS + environment.restart_seconds
-        self._ballast = None
-        if spec.ballast_mib:
-            is_work_done = controls.is_work_done or (lambda: False)
-            free_bytes = environment.free_bytes()
-            self._ballast = Ballast(
-                spec, clients, environment.history, free_bytes, lambda left: tick(left) and not is_work_done()
-            )
+        self._run = run
+        self._spec = run.spec
+        self._clients = run.clients
+        self._nemesis = run.nemesis
 
-    def start(self, triggered: Sequence[WatchTrigger]) -> dict[str, float]:
+    def start(self) -> dict[str, float]:
         """Start the clients and the faults. Return the duration of the formation, if the faults had to wait for it."""
         seconds: dict[str, float] = {}
-        if self._ballast and not self._spec.nemesis.point_streams:
-            self.has_failed = not self._ballast.write_before_faults()
-        if self.has_failed:
-            return seconds
         if self._spec.clients.after_first_fault and self._nemesis.plan:
-            self._pass_first_fault(triggered)
+            self._pass_first_fault()
             self._clients.start()
         else:
             self._clients.start()
-            if self._formation_seconds and self._spec.scenario is None and not self._spec.clients.idle:
+            if self._run.formation_seconds and self._spec.scenario is None and not self._spec.clients.idle:
                 began = self._clients.runtime.now()
-                if self._clients.runtime.wait(self._formation_seconds, self._has_formed, self._may_form):
+                if self._clients.runtime.wait(self._run.formation_seconds, self._has_formed, self._may_form):
                     seconds["formation"] = round(self._clients.runtime.now() - began, 3)
             self._warm_up()
-            self._nemesis.start(triggered, self.head_start_seconds)
+            self._nemesis.start(self._run.triggers, self.head_start_seconds)
         return seconds
 
     def _warm_up(self) -> None:
@@ -123,22 +92,18 @@ class Opening:
         return (only_reads and not self._spec.probes_client) or self._clients.activity.latest_change() is not None
 
     def _may_form(self, seconds_left: float) -> bool:
-        errors = count_errors(self._history.recent())
-        return not (self._must_end() or any(is_permanent(error.typical) for error in errors))
+        errors = count_errors(self._run.history.recent())
+        return not (self._run.must_end() or any(is_permanent(error.typical) for error in errors))
 
-    def _pass_first_fault(self, triggered: Sequence[WatchTrigger]) -> None:
+    def _pass_first_fault(self) -> None:
         nemesis = self._nemesis
         first = nemesis.plan[0]
-        nemesis.start(triggered)
+        nemesis.start(self._run.triggers)
         if nemesis.may_skip:
             nemesis.hold_at(first.until_seconds)
         # The run's tick would report the fault to the clients, which have yet to learn how healthy standbys refuse them.
         self._clients.runtime.wait(
-            first.until_seconds + self._healing_seconds,
+            first.until_seconds + _MAX_HEALING_SECONDS + self._run.cluster.restart_seconds,
             lambda: nemesis.has_reached([first], first.until_seconds),
-            lambda _: not self._must_end(),
+            lambda _: not self._run.must_end(),
         )
-
-    def await_ballast(self) -> None:
-        if self._ballast and self._spec.nemesis.point_streams:
-            self._ballast.await_writes()

@@ -30,11 +30,6 @@ class PhaseEnvironment(NamedTuple):
     free_bytes: Callable[[], float] = lambda: math.inf
     """Returns the room that the machine has for more data."""
 
-    @property
-    def restart_seconds(self) -> float:
-        """How much longer the healing of a fault may take because real replicas have to start."""
-        return getattr(self.cluster, "restart_seconds", 0.0)
-
 
 class KnownDamage(NamedTuple):
     """What the search that executes a run has already found. The run then spends its time on other damage."""
@@ -60,9 +55,5 @@ class PhaseControls(NamedTuple):
     """Ends the run early by returning True."""
     known_damage: KnownDamage | None = None
     """None unless the run is part of a search on real replicas."""
-    is_work_done: Callable[[], bool] | None = None
-    """Ends only the working phase by returning True."""
-    formation_seconds: float = 0.0
-    """How long the faults wait for the first acknowledged change, if nothing else has shown that the cluster has formed."""
     revise: Callable[[Sequence[Event]], Sequence[Event]] = lambda events: events
     """Returns the events of some keys without the losses that `accept` lists, so that the final reads do not wait for them."""

@@ -59,7 +59,7 @@ class PointStream(TriggeredStream):
     ) -> None:
         super().__init__("crash points", stream, spec, cluster, history)
         self._activity = clients.activity
-        self._is_writing_ballast = clients.is_writing_ballast
+        self._clients = clients
         self._avoided = set(self._trigger.avoided)
         self._is_selected = cache(lambda point: point not in self._avoided and is_selected(point, self._trigger.call))
         preferred = list(filter(self._is_selected, self._trigger.preferred))
@@ -105,7 +105,7 @@ class PointStream(TriggeredStream):
         delay_seconds = max(self._stream.first_seconds, _WARM_UP_SECONDS)
         while not (yield Wait(delay_seconds)):
             delay_seconds = _POLL_SECONDS
-            if self._is_writing_ballast():  # the run's duration begins afterwards
+            if self._clients.is_preparing():  # the run's duration begins afterwards
                 began = self._now()
             if ANY in self._trigger.call:
                 yield from self._follow_other_kills(nemesis, points)
@@ -185,7 +185,7 @@ class PointStream(TriggeredStream):
         self._count_passes(points)
         worked_seconds = self._worked_seconds()
         self._order.forget_bursts(self._now(), worked_seconds)
-        if ANY in self._trigger.call and self._is_writing_ballast():
+        if ANY in self._trigger.call and self._clients.is_preparing():
             # Crashes at frequent points, or in each recovery, would leave no time to write the ballast.
             skipped = self._order.all_but_new() | self._avoided
             points.select(replicas, self._patterns if worked_seconds else (), skipped, is_eager=True)

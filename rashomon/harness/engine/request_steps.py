@@ -25,6 +25,7 @@ from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.exchanges import between, by_service, retried_by
 from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.engine.script_steps import failing_assertions
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import HoldPoint
@@ -193,7 +194,7 @@ class RequestStepPhases(Phases):
         if len(self.nemesis.plan) == injections:
             return False
         description = describe_step(choice.fault, choice.options, trigger.step, exchange)
-        failed = self._scripts.failing_assertions(self._spec)
+        failed = failing_assertions(self.active_run)
         target = describe_target(choice.options)
         tried = TriedStep(number, description, began, senders, failed, choice.fault, target, trigger.step)
         self._history.append(tried.as_event())

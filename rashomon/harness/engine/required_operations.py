@@ -3,35 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from itertools import takewhile
 
 from rashomon.harness.checkers.run.conditions import FIX_EXERCISED, condition_event
 from rashomon.harness.engine.addressing import addressed_replica
-from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.runtime import History
+from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.history.events import WORK_OVER, Event
 from rashomon.harness.history.faults import fault_step_times
-from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import OperationKind
-from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of, operation_of
+from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of
 
 _RETRY_SECONDS = 0.5
 
 
-@dataclass
-class RequiredOperations:
+class RequiredOperations(RunPart):
     """Enforces `must_succeed`, `must_succeed_after` and `must_read` of a run's spec."""
 
-    spec: RunSpec
-    workload: Workload
-    clients: Clients
-    history: History
-
-    def __post_init__(self) -> None:
+    def before_work(self, run: ActiveRun) -> None:
+        self.spec = run.spec  # the phases may have dropped the requirements
+        self.workload = run.workload
+        self.clients = run.clients
+        self.history = run.history
         self._errors: dict[OperationKind, str] = {}
 
-    def retry(self, has_final_reads: bool) -> None:
+    def after_recovery(self, run: ActiveRun) -> None:
+        if not run.must_end():
+            self._retry(has_final_reads=run.is_usable)
+
+    def _retry(self, has_final_reads: bool) -> None:
         """Try the missing operations after healing, because a correct system may refuse them during a fault.
 
         An unchanged system has completed them, or will do so in the final reads, so its history stays the same.
@@ -51,7 +50,7 @@ class RequiredOperations:
         if kinds:
             self._errors = self.clients.probe(spec.recovery_seconds, kinds)
 
-    def record(self) -> None:
+    def after_final_reads(self, run: ActiveRun) -> None:
         """Record in the history why the replay has not exercised the fix, if it has not."""
         if problem := next(self._problems(), None):
             problem += ", so this replay cannot show that the original finding is fixed"

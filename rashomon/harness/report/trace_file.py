@@ -18,7 +18,7 @@ from rashomon.node.registry import imported_class
 
 TRACE_FILE = "trace.jsonl"
 SENT_MESSAGES_FILE = "messages.jsonl"
-"""The steps that real replicas recorded during a scenario: see `rashomon.harness.runs.real`."""
+"""The steps that real replicas recorded during a scenario: see `rashomon.harness.runs.parts.action_logs`."""
 MAX_TRACED_OPERATIONS = 200
 """A scenario with more operations than this gets a trace only if it has a finding, and only up to its findings."""
 LAST_STEPS = 6_000

@@ -13,11 +13,12 @@ from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.addressing import client_chooses_server
 from rashomon.harness.engine.monitor import leaders_among
-from rashomon.harness.engine.phases import Phases
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.extensions import workload_extension
 from rashomon.harness.history.events import Event
 from rashomon.harness.runs.client_probes import write_and_read_among
+from rashomon.harness.runs.real_part import RealRunPart
 from rashomon.harness.runs.service_probe import REPLICATION_SECONDS, ServiceProbe, serving_members
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.measured import stored_times
@@ -81,13 +82,13 @@ class Formation:
             self._probe.await_copies(REPLICATION_SECONDS, copies, self._setup_seconds + runtime.now() - began)
         return round(runtime.now() - began, 3)
 
-    def share_roles(self, phases: Phases) -> None:
+    def share_roles(self, run: ActiveRun) -> None:
         """Let the clients keep the roles up to date, and let the faults aim by them."""
         self.roles.routes_clients = self._spec.routes_clients and not self._cluster.changes_members
-        self.roles.has_active_fault = lambda: bool(phases.nemesis.active())
-        phases.clients.activity.roles = self.roles
+        self.roles.has_active_fault = lambda: bool(run.nemesis.active())
+        run.clients.activity.roles = self.roles
         for replica, read in self._probe.last_read_by_replica.items():
-            phases.clients.activity.record_before_run(replica, read)
+            run.clients.activity.record_before_run(replica, read)
         self._cluster.observed_statuses = dict if self._cluster.routers else self.roles.statuses
         if self._cluster.promotions:
             self._cluster.promotions.last_primary = self.roles.last_leader
@@ -104,3 +105,20 @@ class Formation:
         if auxiliaries := sorted(self.roles.auxiliaries):
             text += f"; {join_names(auxiliaries)} served no client even after a failover"
         yield observation(POSSIBLE_LEADERS, text, leaders)
+
+
+class FormationWait(RealRunPart):
+    def after_start(self) -> None:
+        started = self.started
+        self._formation = Formation(self.spec, started.cluster, started.runtime, started.record.elapsed())
+        started.record.seconds["formation"] = seconds = self._formation.wait()
+        started.seconds_outside_setup += seconds or 0
+        started.observed_leaders = self._formation.roles.leaders
+
+    def before_work(self, run: ActiveRun) -> None:
+        run.formation_seconds = self._formation.seconds_for_workload
+        self._formation.share_roles(run)
+
+    def after_phases(self, run: ActiveRun) -> None:
+        for event in self._formation.events():
+            run.history.append(event)

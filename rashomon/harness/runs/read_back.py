@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
-from rashomon.faults import timing
+from rashomon.faults.timing import read_until
 
 _Write = TypeVar("_Write")
 _PAUSE_SECONDS = 0.1
@@ -16,16 +16,15 @@ def read_back(writes: Sequence[_Write], read: Callable[[_Write], bool | None], s
 
     `read` returns whether it has seen the value, or None if the replica did not respond, which ends the wait.
     """
-    deadline = timing.monotonic() + seconds
-    while True:
-        unseen = []
-        for write in writes:
+    unseen = list(writes)
+
+    def is_over() -> bool:
+        for write in list(unseen):
             is_seen = read(write)
             if is_seen is None:
-                return
-            if not is_seen:
-                unseen.append(write)
-        if not unseen or timing.monotonic() > deadline:
-            return
-        writes = unseen
-        timing.sleep(_PAUSE_SECONDS)
+                return True
+            if is_seen:
+                unseen.remove(write)
+        return not unseen
+
+    read_until(is_over, bool, seconds, _PAUSE_SECONDS)

@@ -34,10 +34,15 @@ class BaseCluster(ABC):
     changes_members = False
     recognizes_repetitions = False
     functions_without_request_id: frozenset[str] = frozenset()
+    routers = ()
+    promotions = None
+    supervisor = None
+    restart_seconds = 0.0
 
     def __init__(self, world: BaseWorld) -> None:
         self.world = world
         self.replicas: tuple[str, ...] = tuple(world.parts)
+        self.serving_replicas = self.replicas
         self.network: VirtualNetwork = world.network
         self.known_members = world.first_members
         """The cluster's members, as of the last call of `members`."""
@@ -82,6 +87,9 @@ class BaseCluster(ABC):
     def lose_unsynced(self, replica: str) -> int | None:
         """Do nothing, because a simulated disk already loses its unsynced data whenever the replica is killed."""
         return None
+
+    def hint_for_stall(self) -> str:
+        return ""
 
     def part(self, replica: str) -> str:
         return self.world.parts[replica]

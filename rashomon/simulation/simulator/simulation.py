@@ -22,7 +22,9 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.trace import CompactTrace, Step
 from rashomon.harness.invariants.observations import InvariantViolation
+from rashomon.harness.runs.parts import parts_of
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.client_process import Task
 from rashomon.simulation.simulator.base_cluster import BaseCluster
@@ -138,6 +140,7 @@ class Simulation(ABC):
         )
         self.workload = make_workload(spec)
         revise = reviser_of_final_reads(spec, history.recorded, lambda: self.samples)
+        self._parts = parts_of(spec, system_of(spec))
         self.phases = phases_class(
             spec,
             self.workload,
@@ -210,7 +213,7 @@ class Simulation(ABC):
                 world.on_replica_event = self._on_replica_event
             if self.spec.simulation.rare_late and not self.spec.cluster_kind.runs_servers:
                 world.network.delay_rare_messages(self.spec.duration_seconds)
-            self.phases.run(self.watching_tasks())
+            self.phases.run(self._parts, self.watching_tasks())
             self.after_phases()
         except EventLoopStopped:
             pass

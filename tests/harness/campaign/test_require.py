@@ -13,7 +13,7 @@ from rashomon.cli.main import main
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.machine_delays import MachineDelays
-from rashomon.harness.engine.phases import watch_machine
+from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.candidates import smaller_versions

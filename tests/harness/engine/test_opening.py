@@ -9,7 +9,8 @@ import pytest
 
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.opening import Opening
-from rashomon.harness.engine.phase_inputs import PhaseControls
+from rashomon.harness.engine.phase_inputs import PhaseEnvironment
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.workloads import make_workload
@@ -27,12 +28,13 @@ def test_the_faults_wait_for_an_election_but_not_for_a_wrong_request(tmp_path, s
     clients = Clients(make_workload(spec), spec.clients, ["n1"], 1, history.append, runtime)
     changes = []
     nemesis = SimpleNamespace(plan=[], start=lambda *arguments: changes.append(clients.activity.latest_change()))
-    controls = PhaseControls(formation_seconds=600)
+    cluster = SimpleNamespace(restart_seconds=0)
+    environment = PhaseEnvironment(cluster, history, runtime, None, None)
     opening = Opening(
-        spec, SimpleNamespace(history=history, restart_seconds=0), controls, clients, nemesis, None, lambda: False
+        ActiveRun(spec, None, environment, clients, nemesis, None, lambda: False, None, {}, formation_seconds=600)
     )
     try:
-        seconds = opening.start([])
+        seconds = opening.start()
     finally:
         clients.stop()
         history.close()

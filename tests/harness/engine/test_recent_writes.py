@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rashomon.harness.engine.phases import RecentWrites
+from rashomon.harness.engine.recent_writes import RecentWrites
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocol import Outcome
 

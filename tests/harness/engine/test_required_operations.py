@@ -16,5 +16,10 @@ def test_a_success_before_the_fault_does_not_count(called_ns, is_exercised):
     recorded = []
     history = SimpleNamespace(recorded=lambda: events, append=recorded.append)
     clients = SimpleNamespace(last_effect_at=lambda kind: called_ns)
-    RequiredOperations(spec_of(must_succeed_after=[("read", True, 1)]), None, clients, history).record()
+    run = SimpleNamespace(
+        spec=spec_of(must_succeed_after=[("read", True, 1)]), workload=None, clients=clients, history=history
+    )
+    part = RequiredOperations(run.spec, None)
+    part.before_work(run)
+    part.after_final_reads(run)
     assert ("no read succeeded" not in str(recorded)) == is_exercised

@@ -16,7 +16,8 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.liveness import CRASHED, DIED, PROGRESS, STALLED
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.phase_inputs import KnownDamage
-from rashomon.harness.engine.phases import Phases
+from rashomon.harness.engine.recovery import probe as recovery_probe
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.events import WORK_OVER, read_history
 from rashomon.harness.runs.run import NoProgress, run
@@ -128,14 +129,14 @@ def test_a_replica_that_exits_while_the_first_run_begins_is_not_restarted(
 def test_the_probe_ends_with_the_last_replica(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     script = "$PYTHON -S $HERE/store.py 8000 data & until [ -e $HERE/exit ]; do sleep 0.1; done; exit 5"
     description = describe_single_server(tmp_path, script)
-    probe = Phases._probe
+    probe = recovery_probe._probe
 
-    def exit_and_probe(phases: Phases) -> None:
+    def exit_and_probe(active: ActiveRun) -> None:
         (tmp_path / "exit").touch()
-        wait_for(phases._have_all_exited, 60)
-        probe(phases)
+        wait_for(active.environment.have_all_exited, 60)
+        probe(active)
 
-    monkeypatch.setattr(Phases, "_probe", exit_and_probe)
+    monkeypatch.setattr(recovery_probe, "_probe", exit_and_probe)
     campaign = {"systems": str(description), "workloads": "register", "replicas": 1, "faults": "none"}
     (case,) = load_entry({**campaign, "duration_seconds": 1, "recovery_seconds": 20})
     result = run(case, tmp_path / "run", NoProgress(), threading.Event())
