@@ -32,7 +32,7 @@ from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import (
@@ -95,7 +95,6 @@ class FlowPhases(Phases):
         return super()._tick(seconds_left)
 
     def _work(self) -> None:
-        show_phase(self._progress, "working")
         if (http := self._cluster.system.http) and http.recording:
             self._news.set_text("watching the idle application")
         began = time.monotonic()
@@ -107,7 +106,6 @@ class FlowPhases(Phases):
             finally:
                 self._stopped.set()
                 wait([trials])  # the last trial may still submit its requests to the pool
-        self.seconds["work"] = round(time.monotonic() - began, 3)
         self._show_news()
         trials.result()
 

@@ -30,7 +30,7 @@ from typing import Any
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.monitor import Leaders
 from rashomon.harness.engine.nemesis import NOTICE_SECONDS
-from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.fault_catalog import fault_traits
 
 SETTLING_SECONDS = 15
@@ -63,8 +63,6 @@ class PhasesWithoutIdleTime(Phases):
         self.nemesis.may_skip = True
 
     def _work(self) -> None:
-        show_phase(self._progress, "working")
-        began = self._runtime.now()
         times = {seconds for planned in self._scheduled for seconds in (planned.at_seconds, planned.until_seconds)}
         for start, end in pairwise(sorted({0.0, *times, self._spec.duration_seconds})):
             old_leaders = set(self._current_leaders())
@@ -85,7 +83,6 @@ class PhasesWithoutIdleTime(Phases):
                 self.nemesis.skip_to(end - NOTICE_SECONDS)
                 self._wait(None)
             self.nemesis.skip_to(end)
-        self.seconds["work"] = round(self._runtime.now() - began, 3)
 
     def _await_healing(self, seconds: float) -> None:
         """Wait for the healing of the faults that end at this time of the schedule."""

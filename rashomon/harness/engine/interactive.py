@@ -201,7 +201,6 @@ class InteractivePhases(Phases):
         self.clients.close()
 
     def _work(self) -> None:
-        began = self._runtime.now()
         self.has_begun.set()
         try:
             while self._tick(0.0) and self.is_working:
@@ -213,7 +212,6 @@ class InteractivePhases(Phases):
             while not self._requests.empty():
                 if request := self._requests.get():
                     request()
-        self.seconds["work"] = round(self._runtime.now() - began, 3)
 
     def _heal(self) -> None:
         if self._must_end():

@@ -51,8 +51,6 @@ class PhaseControls(NamedTuple):
     """Orders the steps of a scenario. The working phase ends when they are complete."""
     after_healing: Callable[[], None] = lambda: None
     """Called after the faults are healed, while the clients are still working."""
-    is_enough: Callable[[], bool] = lambda: False
-    """Ends the run early by returning True."""
     known_damage: KnownDamage | None = None
     """None unless the run is part of a search on real replicas."""
     revise: Callable[[Sequence[Event]], Sequence[Event]] = lambda events: events

@@ -110,7 +110,6 @@ class Phases:
         self._runtime = runtime
         self._progress = progress
         self._controls = controls
-        self._leaders = environment.leaders
         self._have_all_exited = environment.have_all_exited
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS if environment.is_traced else HEALING_SECONDS
         self._healing_seconds += cluster.restart_seconds
@@ -190,7 +189,16 @@ class Phases:
                 self.nemesis.postpones = recovery.postpones
         show = partial(show_phase, progress)
         self.active_run = ActiveRun(
-            spec, workload, environment, self.clients, self.nemesis, self._tick, self._must_end, show, self.seconds
+            spec,
+            workload,
+            environment,
+            controls,
+            self.clients,
+            self.nemesis,
+            self._tick,
+            self._must_end,
+            show,
+            self.seconds,
         )
         self._opening = Opening(self.active_run)
 
@@ -213,7 +221,7 @@ class Phases:
         with ExitStack() as contexts:
             for part in parts:
                 contexts.enter_context(part.during_work(run))
-            self._work()
+            self._timed_work()
             self._heal()
         run.is_usable = run.is_usable and self._recover()
         self._stop_clients()
@@ -256,14 +264,19 @@ class Phases:
         if self._runtime.error:
             raise RuntimeError("a thread of the run crashed") from self._runtime.error
 
-    def _work(self) -> None:
+    def _timed_work(self) -> None:
         show_phase(self._progress, "working")
-        head_start_seconds = self._opening.head_start_seconds
-        began = self._runtime.now() - head_start_seconds
+        began = self._runtime.now() - self._opening.head_start_seconds
+        try:
+            self._work()
+        finally:
+            self.seconds["work"] = round(self._runtime.now() - began, 3)
+
+    def _work(self) -> None:
+        """Return when the working phase is over."""
         order = self._controls.order
         until = self.active_run.is_work_done if order is None else order.is_complete
-        self._runtime.wait(self._spec.duration_seconds - head_start_seconds, until, self._tick)
-        self.seconds["work"] = round(self._runtime.now() - began, 3)
+        self._runtime.wait(self._spec.duration_seconds - self._opening.head_start_seconds, until, self._tick)
 
     def _heal(self) -> None:
         if self._must_end():
@@ -363,27 +376,14 @@ class Phases:
             self._runtime.wait(seconds, None, self._tick)
 
     def _run_final_reads(self) -> None:
-        show_phase(self._progress, "final reads")
+        run = self.active_run
+        run.show_phase("final reads")
         self._history.note(FINAL_READS)
         if self._spec.require.all_replicas_recover:
-            uses_only_leader = self._leaders is not None
-            recovery = ReplicaRecovery(self._spec, self._workload, self._cluster, self.clients, uses_only_leader)
-            recovery.run(self._history, self._tick)
+            ReplicaRecovery(run).run(self._history, self._tick)
         if self._spec.patient_final_reads:
-            show = self.active_run.show_phase
-            reads = (
-                partial(
-                    VerifiedFinalReads,
-                    unhealed=self.active_run.unhealed,
-                    known=self._controls.known_damage,
-                    revise=self._controls.revise,
-                )
-                if self._spec.verifies_recovery
-                else PatientFinalReads
-            )
-            failed = reads(
-                self._spec, self._workload, self._cluster, self._history, self.clients, self._tick, show
-            ).run()
+            reads = VerifiedFinalReads if self._spec.verifies_recovery else PatientFinalReads
+            failed = reads(run).run()
             self._record_silent_replicas()
         else:
             failed = self.clients.send_final_reads_once(self._spec.recovery_seconds)
@@ -401,20 +401,18 @@ class Phases:
             return not activity.has_worked_after_healing(replica)
         # Clients that follow the leader send nothing to followers, so only the harness can notice an unresponsive
         # follower.
-        return self._leaders is not None and role_of(self._cluster, replica) is None
+        return self.active_run.environment.leaders is not None and role_of(self._cluster, replica) is None
 
     def _must_end(self) -> bool:
         """Return whether the run has to end early, because it was interrupted, an error occurred, an operation cannot
-        succeed, or the caller or a part has asked for it.
+        succeed, or one of the `end_conditions` holds.
         """
         if self._unusable is not None and not self._unusable.may_be_temporary:
             return True
         run = self.active_run
         if run.is_abandoned or self._have_exited_after_recovery() or any(holds() for holds in run.end_conditions):
             return True
-        return bool(
-            self._runtime.interrupted or self._history.error or self._runtime.error or self._controls.is_enough()
-        )
+        return bool(self._runtime.interrupted or self._history.error or self._runtime.error)
 
     def _have_exited_after_recovery(self) -> bool:
         return self.seconds["recovery"] is not None and self._have_all_exited()

@@ -24,7 +24,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.exchanges import between, by_service, retried_by
-from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.script_steps import failing_assertions
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
@@ -99,8 +99,6 @@ class RequestStepPhases(Phases):
     _cluster: RealCluster
 
     def _work(self) -> None:
-        show_phase(self._progress, "working")
-        began = self._runtime.now()
         spec = self._spec
         is_done = threading.Event()
         self._faults = self._runtime.tasks()
@@ -125,7 +123,6 @@ class RequestStepPhases(Phases):
         self._faults.join(self._healing_seconds)
         outcomes = self.clients.outcomes
         self._runtime.wait(_FILL_SECONDS, lambda: outcomes.counts()["ok"] >= spec.minimum_operations, self._tick)
-        self.seconds["work"] = round(self._runtime.now() - began, 3)
 
     def _try_steps(self, client: ClientProcess, requests: _WatchedRequests) -> Task[None]:
         self._requests = requests

@@ -35,7 +35,7 @@ from dataclasses import dataclass
 
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
-from rashomon.harness.engine.phase_inputs import PhaseEnvironment
+from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.runtime import Tasks, Tick
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import System
@@ -51,6 +51,7 @@ class ActiveRun:
     spec: RunSpec
     workload: Workload
     environment: PhaseEnvironment
+    controls: PhaseControls
     clients: Clients
     nemesis: Nemesis
     tick: Tick

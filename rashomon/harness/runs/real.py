@@ -179,13 +179,6 @@ class RealRun:
         def have_all_exited() -> bool:
             return started.death.is_set() and not system.traits.is_embedded and cluster.have_all_exited()
 
-        def is_enough() -> bool:
-            if cluster.network.blocked_connections():
-                return True
-            # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
-            # violation therefore ends only the work phase early, and the later phases run in full.
-            return started.watch.ends_run and not (spec.expected_anomalies and phases.seconds["work"] is not None)
-
         environment = PhaseEnvironment(
             cluster,
             history,
@@ -198,17 +191,24 @@ class RealRun:
         )
         controls = PhaseControls(
             order=step_order(spec, cluster),
-            is_enough=is_enough,
             known_damage=self.known_damage,
             revise=reviser_of_final_reads(spec, history.recorded, partial(saved_statuses, self.directory)),
         )
-        phases = self._choose_phases(started, leaders)(spec, started.workload, environment, controls, self.progress)
-        return phases
+        return self._choose_phases(started, leaders)(spec, started.workload, environment, controls, self.progress)
 
     def _run_phases(self, started: StartedRun, phases: Phases) -> None:
         cluster = started.cluster
         history = started.history
         run = phases.active_run
+
+        def is_enough() -> bool:
+            if cluster.network.blocked_connections():
+                return True
+            # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
+            # violation therefore ends only the work phase early, and the later phases run in full.
+            return started.watch.ends_run and not (self.spec.expected_anomalies and phases.seconds["work"] is not None)
+
+        run.end_conditions.append(is_enough)
         setup = self.record.elapsed()
         try:
             if not self.interrupt.is_set():

@@ -31,7 +31,7 @@ def test_the_faults_wait_for_an_election_but_not_for_a_wrong_request(tmp_path, s
     cluster = SimpleNamespace(restart_seconds=0)
     environment = PhaseEnvironment(cluster, history, runtime, None, None)
     opening = Opening(
-        ActiveRun(spec, None, environment, clients, nemesis, None, lambda: False, None, {}, formation_seconds=600)
+        ActiveRun(spec, None, environment, None, clients, nemesis, None, lambda: False, None, {}, formation_seconds=600)
     )
     try:
         seconds = opening.start()

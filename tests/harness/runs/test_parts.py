@@ -25,7 +25,7 @@ def names_of_parts(**keys):
     ("keys", "part"),
     [
         ({"workload": {"name": "register", "options": {"ballast_mib": 1}}}, "Ballast"),
-        ({"workload": {"name": "register", "options": {"scene_seconds": 1}}}, "Interleavings"),
+        ({"workload": {"name": "register", "options": {"scene_seconds": 1}}}, "SceneRuns"),
         ({"require": {"failover_seconds": 3}}, "MachineWatch"),
         ({"must_read": ["x"]}, "RequiredOperations"),
         ({"patient_final_reads": True}, "ProbeAfterHealing"),

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
@@ -33,8 +33,8 @@ from rashomon.harness.checkers.run.recovery_findings import (
 )
 from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.engine.addressing import addressed_replica
-from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
@@ -55,18 +55,11 @@ _LONGER_WAIT = "raise `recovery_seconds` if the system needs more time"
 class VerifiedFinalReads(PatientFinalReads):
     """Final reads that also record whether the data was seen again, and whether the replicas caught up."""
 
-    def __init__(
-        self,
-        *args: Any,
-        unhealed: Sequence[str],
-        known: KnownDamage | None = None,
-        revise: Callable[[Sequence[Event]], Sequence[Event]] = lambda events: events,
-    ) -> None:
-        """`unhealed` has a message for each fault that could not be healed. See `PhaseControls` for the others."""
-        super().__init__(*args)
-        self._unhealed = unhealed
-        self._known = known
-        self._revise = revise
+    def __init__(self, run: ActiveRun) -> None:
+        super().__init__(run)
+        self._unhealed = run.unhealed
+        self._known = run.controls.known_damage
+        self._revise = run.controls.revise
         self._changed = self._clients.changed_keys()
         self._operations: list[FinalOperation] = []
         self._diverted: list[FinalOperation] = []

@@ -13,19 +13,16 @@ subclass in `evidence.py`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 
 from rashomon.harness.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import UNREAD, observation
 from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
-from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.monitor import RunCluster
-from rashomon.harness.engine.runtime import History, Tick
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.values import canonical
-from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.final_readers import FinalReadRound
-from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of, operation_of
+from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of
 from rashomon.node.machine import Operation
 
 _FIRST_PAUSE_SECONDS = 0.25
@@ -38,25 +35,15 @@ RETRY_PAUSE_SECONDS = 1.0
 class PatientFinalReads:
     """Runs the final reads of one run, after its clients have stopped."""
 
-    def __init__(
-        self,
-        spec: RunSpec,
-        workload: Workload,
-        cluster: RunCluster,
-        history: History,
-        clients: Clients,
-        tick: Tick,
-        show_phase: Callable[[str], None],
-    ) -> None:
-        """Prepare the final reads. `tick` is called while waiting, and returns False if the run has to end early."""
-        self._spec = spec
-        self._workload = workload
-        self._cluster = cluster
-        self._history = history
-        self._clients = clients
-        self._runtime = clients.runtime
-        self._tick = tick
-        self._show_phase = show_phase
+    def __init__(self, run: ActiveRun) -> None:
+        self._spec = spec = run.spec
+        self._workload = workload = run.workload
+        self._cluster = run.cluster
+        self._history = run.history
+        self._clients = run.clients
+        self._runtime = run.runtime
+        self._tick = run.tick
+        self._show_phase = run.show_phase
         self._deadline = self._runtime.now() + spec.recovery_seconds
         self._drain_seconds = _DRAIN_FACTOR * spec.duration_seconds if workload.keeps_backlog else 0.0
         """The time that is left for emptying long queues. It does not count toward `recovery_seconds`."""

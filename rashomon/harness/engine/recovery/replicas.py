@@ -15,11 +15,10 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import real_disks_of
 from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.checkers.run.requirements.recovery import REPLICAS_AWAITED
-from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.monitor import RunCluster, role_of
+from rashomon.harness.engine.monitor import role_of
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.engine.runtime import History, Tick
-from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.workload import FinalOperation, Workload
+from rashomon.harness.workloads.workload import FinalOperation
 
 _ROUND_SECONDS = 0.5
 
@@ -27,17 +26,17 @@ _ROUND_SECONDS = 0.5
 class ReplicaRecovery:
     """Probes the replicas for up to `recovery_seconds`, after the clients have stopped."""
 
-    def __init__(
-        self, spec: RunSpec, workload: Workload, cluster: RunCluster, clients: Clients, uses_only_leader: bool
-    ) -> None:
-        self._spec = spec
-        self._cluster = cluster
-        self._clients = clients
-        self._uses_only_leader = uses_only_leader
-        serving: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
+    def __init__(self, run: ActiveRun) -> None:
+        self._spec = run.spec
+        self._cluster = cluster = run.cluster
+        self._clients = clients = run.clients
+        self._uses_only_leader = uses_only_leader = run.environment.leaders is not None
+        serving = cluster.serving_replicas
         self._awaited = [name for name in serving if not cluster.changes_members or name in cluster.known_members]
         self._awaited += getattr(cluster, "backends", ())
-        finals = [] if uses_only_leader else workload.final_operations(clients.used_keys(), clients.present_replicas)
+        finals = (
+            [] if uses_only_leader else run.workload.final_operations(clients.used_keys(), clients.present_replicas)
+        )
         self._probe = finals[0].operation if finals else None
 
     def run(self, history: History, tick: Tick) -> None:

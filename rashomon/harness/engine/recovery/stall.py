@@ -12,12 +12,20 @@ from rashomon.harness.workloads.client_process import OperationKind
 
 
 def confirm_stall(run: ActiveRun, healed_at: int, pings: LinkPings) -> bool:
-    """Record the stall and return True, unless a full queue explains it. `pings` were sent since the healing."""
+    """Record the stall and return True, unless a full queue explains it. `pings` were sent since the healing.
+
+    Call this after the clients have stopped.
+    """
     # The drain of a queue must not count as a late recovery.
     doubt = _doubt_about_stall(run, healed_at + round(run.spec.recovery_seconds * 1e9 / 2), pings)
     if was_queue_full(run):
         return False
-    _record_stall(run, doubt, pings)
+    parts = [describe_stall(run), run.clients.outcomes.most_common_error()]
+    if doubt is None:
+        parts.append(f"the harness's own pings took {pings.slowest_seconds * 1000:.0f} ms at most")
+        parts.append(_try_final_reads(run))
+        parts.append(run.cluster.hint_for_stall())
+    run.history.append(observation(STALLED, "; ".join(filter(None, parts)), run.cluster.replicas, doubt))
     return True
 
 
@@ -46,18 +54,6 @@ def was_queue_full(run: ActiveRun) -> bool:
         return False
     run.history.note("the queue was full: it took elements again after it had been drained")
     return True
-
-
-def _record_stall(run: ActiveRun, doubt: str | None, pings: LinkPings) -> None:
-    """Record in the history that no operation succeeded in time after healing. Call this after the clients have
-    stopped.
-    """
-    parts = [describe_stall(run), run.clients.outcomes.most_common_error()]
-    if doubt is None:
-        parts.append(f"the harness's own pings took {pings.slowest_seconds * 1000:.0f} ms at most")
-        parts.append(_try_final_reads(run))
-        parts.append(run.cluster.hint_for_stall())
-    run.history.append(observation(STALLED, "; ".join(filter(None, parts)), run.cluster.replicas, doubt))
 
 
 def _try_final_reads(run: ActiveRun) -> str | None:

@@ -13,7 +13,7 @@ from rashomon.harness.scenes.levels import OVERTIME_FACTOR, required_levels
 from rashomon.harness.scenes.search import find_venue, search_levels
 
 
-class Interleavings(RealRunPart):
+class SceneRuns(RealRunPart):
     def after_start(self) -> None:
         """Run the interleavings at each level, and save the script of each finding."""
         started = self.started

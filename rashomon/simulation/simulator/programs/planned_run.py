@@ -14,7 +14,7 @@ from typing import Literal
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.runtime import Tasks
 from rashomon.harness.spec.failover import (
     AwaitedEvent,
@@ -83,12 +83,12 @@ class PlannedPhases(Phases):
     executor: PlanExecutor
 
     def _work(self) -> None:
-        show_phase(self._progress, "working")
-        began = self._runtime.now()
         self.executor.start()
         self._runtime.wait(self._spec.duration_seconds, lambda: self.executor.is_done, self._tick)
-        self.seconds["work"] = round(self._runtime.now() - began, 3)
+
+    def _heal(self) -> None:
         self.executor.stop(self._healing_seconds)
+        super()._heal()
 
     def _await_recovery(self) -> bool:
         return False
