@@ -16,7 +16,6 @@ from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,
-    NextAimedRead,
     OperationKind,
     Task,
     WorkloadClient,
@@ -53,11 +52,7 @@ class Clients:
         leaders: Callable[[], Collection[str]] | None = None,
         members: Callable[[], Sequence[str]] | None = None,
         has_standbys: bool = False,
-        delays_retries: bool = True,
-        functions_without_request_id: Collection[str] = (),
         recognizes_refusals: bool = False,
-        is_cluster_gone: Callable[[], bool] = lambda: False,
-        doubts_empty_deletes: bool = False,
         redirects_to_leader: bool = False,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
@@ -75,7 +70,7 @@ class Clients:
         self._tasks = runtime.tasks()
         # A scenario names the replica of each operation itself.
         used = tuple(replicas) if spec.replica is None or scenario is not None else (spec.replica,)
-        self._context = ClientContext(
+        self.context = ClientContext(
             workload,
             spec,
             used,
@@ -87,12 +82,9 @@ class Clients:
             leaders,
             members if used == tuple(replicas) else None,
             ReplicaActivity(has_standbys, recognizes_refusals, learns_late=workload.keeps_backlog),
-            delays_retries,
-            functions_without_request_id,
-            is_cluster_gone=is_cluster_gone,
-            doubts_empty_deletes=doubts_empty_deletes,
         )
-        self.activity = self._context.activity
+        """Its other fields may be set until `start`."""
+        self.activity = self.context.activity
         self.lock_holders: LockHolders | None = None
         self.adapt_task: Callable[[Task[None]], Task[None]] = lambda task: task
         """Wraps the task of each client, to change operations between the history and the store."""
@@ -104,18 +96,18 @@ class Clients:
     def _initial_clients(self, scenario: ScenarioSpec | None, order: StepOrder | None) -> list[ClientProcess]:
         """Create the clients that `start` starts."""
         if scenario is not None:
-            return [*scenario_clients(scenario, self._context, order)]
+            return [*scenario_clients(scenario, self.context, order)]
         spec = self._spec
         if spec.idle:
             return []
-        workload = self._context.workload
+        workload = self.context.workload
         if workload.holds_leases(workload.options.model_dump()):
-            locks = SharedLocks(self._context)
+            locks = SharedLocks(self.context)
             self.lock_holders = locks.holders
-            return [LeaseClient(self._context, process, self._pace, locks) for process in range(spec.concurrency)]
-        readers = spec.readers(len(self._context.replicas))
+            return [LeaseClient(self.context, process, self._pace, locks) for process in range(spec.concurrency)]
+        readers = spec.readers(len(self.context.replicas))
         return [
-            (DedicatedReader if process in readers else WorkloadClient)(self._context, process, self._pace)
+            (DedicatedReader if process in readers else WorkloadClient)(self.context, process, self._pace)
             for process in range(spec.concurrency)
         ]
 
@@ -123,14 +115,8 @@ class Clients:
         """Replace the ordinary clients among the first `count`, before `start`. Return the new clients."""
         for process, client in enumerate(self._clients[:count]):
             if type(client) is WorkloadClient:
-                self._clients[process] = client_class(self._context, process, self._pace)
+                self._clients[process] = client_class(self.context, process, self._pace)
         return [client for client in self._clients if isinstance(client, client_class)]
-
-    def watch_faults(self, is_fault_near: Callable[[], bool]) -> None:
-        self._context.is_fault_near = is_fault_near
-
-    def aim_reads(self, next_read: NextAimedRead) -> None:
-        self._context.aimed_reads.append(next_read)
 
     def start(self) -> None:
         for client in self._clients:
@@ -153,9 +139,9 @@ class Clients:
         count = self._spec.concurrency
         last_process = max((operation.process for operation in scenario.operations), default=-1)
         first_process = first_unused_process(last_process + 1, count)
-        pace = Pace(self._context.seed, count, self._spec.rate_per_second)
+        pace = Pace(self.context.seed, count, self._spec.rate_per_second)
         for process in range(first_process, first_process + count):
-            client = WorkloadClient(self._context, process, pace, first_number)
+            client = WorkloadClient(self.context, process, pace, first_number)
             self._clients.append(client)
             self._tasks.start(client.name, client.run())
 
@@ -179,7 +165,7 @@ class Clients:
     @property
     def present_replicas(self) -> Sequence[str]:
         """The replicas that clients may currently send operations to."""
-        return self._context.present_replicas
+        return self.context.present_replicas
 
     def used_keys(self) -> list[str]:
         """Return every key that the clients have used, ordered from least to most recently used."""
@@ -196,7 +182,7 @@ class Clients:
 
     def probe(self, timeout_seconds: float, required: Collection[OperationKind] = ()) -> dict[OperationKind, str]:
         """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
-        context = self._context if self._probe_resends else replace(self._context, resend_unknown=False)
+        context = self.context if self._probe_resends else replace(self.context, resend_unknown=False)
         probe = ProbeClient(context, self._clients, timeout_seconds, required)
         self._run_to_the_end([probe], timeout_seconds)
         return probe.errors
@@ -209,7 +195,7 @@ class Clients:
         self, operations: Sequence[FinalOperation] | None, timeout_seconds: float, only_once: bool = False
     ) -> FinalReadRound:
         """Send one round of final operations from new clients, wait until the round is over, and return it."""
-        reads = FinalReadRound(self._context, self._clients, timeout_seconds, operations, only_once)
+        reads = FinalReadRound(self.context, self._clients, timeout_seconds, operations, only_once)
         self._run_to_the_end(reads.readers, timeout_seconds)
         return reads
 
@@ -220,7 +206,7 @@ class Clients:
 
         Returns the operations that succeeded.
         """
-        reader = ReplicaReader(self._context, self._clients, operations, responsive, timeout_seconds)
+        reader = ReplicaReader(self.context, self._clients, operations, responsive, timeout_seconds)
         self._run_to_the_end([reader], timeout_seconds)
         return reader.succeeded
 

@@ -91,14 +91,14 @@ class InteractiveClients(Clients):
             if idle := self._idle.get(home):
                 client = idle.pop()
             else:
-                client = ManualClient(self._context, self._numbers, replicas, home, self._add_idle)
+                client = ManualClient(self.context, self._numbers, replicas, home, self._add_idle)
                 self._start(client, self._tasks)
             client.calls.put(call)
 
     def start_workload(self, rate_per_second: float) -> BackgroundClients:
         """Start the workload's clients. They run until their tasks, or all clients, are stopped."""
         workload = BackgroundClients(self.runtime.tasks(), _ForwardedCounts(self.outcomes))
-        context = replace(self._context, outcomes=workload.outcomes)
+        context = replace(self.context, outcomes=workload.outcomes)
         pace = Pace(context.seed, self._spec.concurrency, rate_per_second, self._spec.bursts_at, self._spec.spread)
         with self._lock:
             self._require_open()
@@ -124,14 +124,14 @@ class InteractiveClients(Clients):
         """Return one of the workload's final reads, or None if it has none."""
         # `used_keys` cannot be called while clients are running.
         keys = {key for client in self._clients for key in client.last_used.copy()}
-        operations = self._context.workload.final_operations(sorted(keys), self.present_replicas)
+        operations = self.context.workload.final_operations(sorted(keys), self.present_replicas)
         return operations[0].operation if operations else None
 
     def start_probes(self, operation: Operation) -> None:
         """Start a client for each replica that repeats the operation until the cluster has recovered."""
         with self._lock:
             for replica in self.present_replicas:
-                self._start(RecoveryProbe(self._context, self._numbers, operation, replica), self._tasks)
+                self._start(RecoveryProbe(self.context, self._numbers, operation, replica), self._tasks)
 
     def request_stop(self) -> None:
         self.close()

@@ -45,7 +45,7 @@ from rashomon.harness.errors import NOTICES, BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
-from rashomon.harness.systems.system import WEAK_MODELS
+from rashomon.harness.systems.system import WEAK_MODELS, System
 from rashomon.harness.workloads.workload import Workload
 
 _log = logging.getLogger(__name__)
@@ -110,14 +110,10 @@ class Phases:
         self._runtime = runtime
         self._progress = progress
         self._controls = controls
-        self._have_all_exited = environment.have_all_exited
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS if environment.is_traced else HEALING_SECONDS
         self._healing_seconds += cluster.restart_seconds
         self._cluster = cluster
         self.serving_replicas = cluster.serving_replicas
-        self._operations_check_seconds = _OPERATIONS_CHECK_SECONDS
-        if spec.clients.after_first_fault:  # the cluster has to form again
-            self._operations_check_seconds += cluster.restart_seconds
         self._operations_check_at = math.inf
         """When to look for an operation that never succeeds, on the runtime's clock."""
         self._unusable: UnusableOperation | None = None
@@ -140,12 +136,8 @@ class Phases:
             environment.leaders,
             self._serving_members if cluster.changes_members or cluster.promotions else None,
             has_standbys=cluster.leader_role is not None and not cluster.routers,
-            delays_retries=not spec.require,
-            functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
             recognizes_refusals=spec.requests_may_be_wrong,
             redirects_to_leader=system.traits.redirects_to_leader,
-            is_cluster_gone=self._have_exited_after_recovery,
-            doubts_empty_deletes=system.client_interface is not None and system.consistency in WEAK_MODELS,
         )
         context = RunContext(
             spec.cluster,
@@ -176,17 +168,6 @@ class Phases:
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
-        self.clients.watch_faults(self.nemesis.is_fault_near)
-        if aims_reads(spec):
-            only_role = cluster.leader_role if spec.clients.mode == "leader" else None
-            self.clients.aim_reads(CutOffReads(self.nemesis.in_effect, self.clients.activity, only_role).next_read)
-        self._recovery_reads: RecoveryReads | None = None
-        if checks_each_recovery(spec):
-            recovery = RecoveryReads(spec, self.nemesis, self.clients.activity, history, environment.leaders)
-            self._recovery_reads = recovery
-            self.clients.aim_reads(recovery.next_read)
-            if has_default_schedule(spec):
-                self.nemesis.postpones = recovery.postpones
         show = partial(show_phase, progress)
         self.active_run = ActiveRun(
             spec,
@@ -201,6 +182,25 @@ class Phases:
             self.seconds,
         )
         self._opening = Opening(self.active_run)
+        self._recovery_reads = RecoveryReads(self.active_run) if checks_each_recovery(spec) else None
+        self._configure_clients(system)
+
+    def _configure_clients(self, system: System) -> None:
+        spec = self._spec
+        context = self.clients.context
+        context.delays_retries = not spec.require
+        context.is_cluster_gone = self._have_exited_after_recovery
+        context.is_fault_near = self.nemesis.is_fault_near
+        context.doubts_empty_deletes = system.client_interface is not None and system.consistency in WEAK_MODELS
+        if spec.clients.resend:
+            context.functions_without_request_id = self._cluster.functions_without_request_id
+        if aims_reads(spec):
+            only_role = self._cluster.leader_role if spec.clients.mode == "leader" else None
+            context.aimed_reads.append(CutOffReads(self.nemesis.in_effect, context.activity, only_role).next_read)
+        if reads := self._recovery_reads:
+            context.aimed_reads.append(reads.next_read)
+            if has_default_schedule(spec):
+                self.nemesis.postpones = reads.postpones
 
     def _serving_members(self) -> list[str]:
         return [replica for replica in self._cluster.known_members if replica in self.serving_replicas]
@@ -247,14 +247,16 @@ class Phases:
         """
         outcomes = self.clients.outcomes
         outcomes.watch_for_recovery(since)
-        self._runtime.wait(seconds, lambda: outcomes.recovered_at is not None, self._tick_until_all_exit)
+        self._runtime.wait(seconds, lambda: outcomes.recovered_at is not None, self.active_run.tick_until_all_exit)
         return outcomes.recovered_at
 
     def _start(self) -> None:
         if not self.active_run.is_abandoned:
             self.seconds |= self._opening.start()
         if self._spec.requests_may_be_wrong and not self._spec.interactive:
-            self._operations_check_at = self._runtime.now() + self._operations_check_seconds
+            self._operations_check_at = self._runtime.now() + _OPERATIONS_CHECK_SECONDS
+            if self._spec.clients.after_first_fault:  # the cluster has to form again
+                self._operations_check_at += self._cluster.restart_seconds
 
     def _finish(self) -> None:
         self.active_run.monitors.stop()
@@ -415,13 +417,10 @@ class Phases:
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error)
 
     def _have_exited_after_recovery(self) -> bool:
-        return self.seconds["recovery"] is not None and self._have_all_exited()
+        return self.seconds["recovery"] is not None and self.active_run.environment.have_all_exited()
 
     def _active_faults(self) -> list[str]:
         return self.nemesis.active()
-
-    def _tick_until_all_exit(self, seconds_left: float) -> bool:
-        return self._tick(seconds_left) and not self._have_all_exited()
 
     def _tick(self, seconds_left: float) -> bool:
         if faults := self._active_faults():

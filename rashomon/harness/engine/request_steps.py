@@ -66,7 +66,7 @@ class _SteppedClients(Clients):
             if not (yield Wait(0.0)):
                 Clients.start(self)
 
-        self._context.delays_retries = False
+        self.context.delays_retries = False
         self._tasks.start("request steps", run())
 
 

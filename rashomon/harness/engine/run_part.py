@@ -86,6 +86,9 @@ class ActiveRun:
         self.monitors = self.background_tasks()
         """The tasks that observe the run until its last phase has ended."""
 
+    def tick_until_all_exit(self, seconds_left: float) -> bool:
+        return self.tick(seconds_left) and not self.environment.have_all_exited()
+
     def background_tasks(self) -> Tasks:
         """Return a new group of tasks, which `cleanup` stops."""
         tasks = self.runtime.tasks()

@@ -39,7 +39,7 @@ class ScriptSteps(RunPart):
         if self._scripts and self._scripts.has("recover"):
             self._tasks.start("recover", self._recover_after_faults())
         yield
-        self._await_recover(lambda seconds_left: run.tick(seconds_left) and not run.environment.have_all_exited())
+        self._await_recover(run.tick_until_all_exit)
 
     def after_recovery(self, run: ActiveRun) -> None:
         if run.is_usable and not run.must_end():

@@ -5,7 +5,7 @@ The writes precede the history. If a workload has no separate keys, `engine/open
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
@@ -14,9 +14,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.addressing import client_chooses_server
 from rashomon.harness.engine.monitor import leaders_among
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.extensions import workload_extension
-from rashomon.harness.history.events import Event
 from rashomon.harness.runs.client_probes import write_and_read_among
 from rashomon.harness.runs.real_part import RealRunPart
 from rashomon.harness.runs.service_probe import REPLICATION_SECONDS, ServiceProbe, serving_members
@@ -43,13 +41,11 @@ def replicas_of_clients(cluster: RealCluster, spec: RunSpec) -> Sequence[str]:
     return serving_members(cluster)
 
 
-class Formation:
-    """The wait for one cluster. `setup_seconds` is the time that its start has taken."""
-
-    def __init__(self, spec: RunSpec, cluster: RealCluster, runtime: TaskRuntime, setup_seconds: float) -> None:
-        self._spec = spec
-        self._cluster = cluster
-        self._runtime = runtime
+class Formation(RealRunPart):
+    def after_start(self) -> None:
+        started = self.started
+        spec = self.spec
+        self._cluster = cluster = started.cluster
         write, read = probe_functions(spec) or ("", "")
         is_needed = not (spec.interactive or spec.has_request_steps or workload_extension(spec.workload.name).phases)
         self._has_own_keys = is_needed and read == "read"  # a queue may ignore the key
@@ -57,34 +53,35 @@ class Formation:
         """How long the faults have to wait for the workload's first change."""
         self._stays_empty = spec.clients.after_first_fault or spec.clients.idle
         f = "read" if self._stays_empty else write
-        self._probe = ServiceProbe(cluster, runtime, f, spec.clients.timeout_seconds, _FIRST_VALUE)
+        self._probe = ServiceProbe(cluster, started.runtime, f, spec.clients.timeout_seconds, _FIRST_VALUE)
         self.roles = self._probe.roles
-        self._setup_seconds = setup_seconds
+        started.observed_leaders = self.roles.leaders
+        if self._has_own_keys:
+            started.record.seconds["formation"] = seconds = self._wait(started.record.elapsed())
+            started.seconds_outside_setup += seconds or 0
 
-    def wait(self) -> float | None:
+    def _wait(self, setup_seconds: float) -> float | None:
         """Return the seconds until the cluster had formed, or None if no write has succeeded within `ready_seconds`.
 
         If the store has to stay empty, a successful read takes the place of the write.
         """
         cluster = self._cluster
-        runtime = self._runtime
+        runtime = self.started.runtime
         began = runtime.now()
-        if not (
-            self._has_own_keys
-            and self._probe.await_write(replicas_of_clients(cluster, self._spec), cluster.ready_seconds)
-        ):
+        if not self._probe.await_write(replicas_of_clients(cluster, self.spec), cluster.ready_seconds):
             return None
         if not self._stays_empty and len(serving_members(cluster)) > 1:
-            if client_chooses_server(self._spec):  # another replica may serve the read, so it shows no replication
+            if client_chooses_server(self.spec):  # another replica may serve the read, so it shows no replication
                 runtime.wait(REPLICATION_SECONDS, None, lambda _: not runtime.interrupted)
             measured = stored_times(cluster.system)
             copies = measured.copies if measured else None
-            self._probe.await_copies(REPLICATION_SECONDS, copies, self._setup_seconds + runtime.now() - began)
+            self._probe.await_copies(REPLICATION_SECONDS, copies, setup_seconds + runtime.now() - began)
         return round(runtime.now() - began, 3)
 
-    def share_roles(self, run: ActiveRun) -> None:
+    def before_work(self, run: ActiveRun) -> None:
         """Let the clients keep the roles up to date, and let the faults aim by them."""
-        self.roles.routes_clients = self._spec.routes_clients and not self._cluster.changes_members
+        run.formation_seconds = self.seconds_for_workload
+        self.roles.routes_clients = self.spec.routes_clients and not self._cluster.changes_members
         self.roles.has_active_fault = lambda: bool(run.nemesis.active())
         run.clients.activity.roles = self.roles
         for replica, read in self._probe.last_read_by_replica.items():
@@ -93,8 +90,8 @@ class Formation:
         if self._cluster.promotions:
             self._cluster.promotions.last_primary = self.roles.last_leader
 
-    def events(self) -> Iterator[Event]:
-        """Yield what the whole run has shown about the roles. In an application, other services have the data."""
+    def after_phases(self, run: ActiveRun) -> None:
+        """Record what the whole run has shown about the roles. In an application, other services have the data."""
         cluster = self._cluster
         leaders = cluster.backends if cluster.routers else self.roles.possible_leaders
         may_be_application = cluster.services.may_be_application and not cluster.leader_role and len(leaders) > 1
@@ -104,21 +101,4 @@ class Formation:
         text = f"the replicas that may have taken writes before the first fault: {', '.join(leaders)}"
         if auxiliaries := sorted(self.roles.auxiliaries):
             text += f"; {join_names(auxiliaries)} served no client even after a failover"
-        yield observation(POSSIBLE_LEADERS, text, leaders)
-
-
-class FormationWait(RealRunPart):
-    def after_start(self) -> None:
-        started = self.started
-        self._formation = Formation(self.spec, started.cluster, started.runtime, started.record.elapsed())
-        started.record.seconds["formation"] = seconds = self._formation.wait()
-        started.seconds_outside_setup += seconds or 0
-        started.observed_leaders = self._formation.roles.leaders
-
-    def before_work(self, run: ActiveRun) -> None:
-        run.formation_seconds = self._formation.seconds_for_workload
-        self._formation.share_roles(run)
-
-    def after_phases(self, run: ActiveRun) -> None:
-        for event in self._formation.events():
-            run.history.append(event)
+        run.history.append(observation(POSSIBLE_LEADERS, text, leaders))

@@ -127,7 +127,9 @@ class RealRun:
                 part.system = system
             try:
                 cluster.begin_run(secrets.token_hex(8), spec.seed)
-                self._ask_for_versions(cluster, system)
+                if interface := system.client_interface:
+                    servers = cluster.serving_replicas
+                    self.record.product_versions |= interface.server_versions(servers, cluster.client)
                 for part in self._real_parts:
                     part.after_start()
                 self._run_phases(started, self._create_phases(started, system))
@@ -260,11 +262,6 @@ class RealRun:
         for part in self._real_parts:
             part.after_stop()
         save_data(cluster, self.record)
-
-    def _ask_for_versions(self, cluster: RealCluster, system: System) -> None:
-        if interface := system.client_interface:
-            servers = filter(system.serves_clients, cluster.replicas)
-            self.record.product_versions |= interface.server_versions(servers, cluster.client)
 
     def _violation_display(self, cluster: RealCluster) -> Callable[[CheckResult], None] | None:
         display = self.progress

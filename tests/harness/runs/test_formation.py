@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from rashomon.harness.engine.runtime import TaskRuntime, Tasks
 from rashomon.harness.runs import formation
 from rashomon.harness.runs.formation import Formation
+from rashomon.harness.runs.real_part import StartedRun
 from rashomon.harness.spec.run import ClientsSpec, Named
 from rashomon.harness.systems.measured import Measured
 from rashomon.harness.workloads.client_process import Send
@@ -90,9 +92,17 @@ class Store(TaskRuntime, Tasks):
         self.time += seconds
 
 
+def await_formation(spec, store, setup_seconds=0.0):
+    part = Formation(spec, store.system)
+    record = SimpleNamespace(seconds={"formation": None}, elapsed=lambda: setup_seconds)
+    part.started = StartedRun(record, store, None, None, store, None, None)
+    part.after_start()
+    return part
+
+
 def seconds_until_formed(store, setup_seconds=0.0, **clients):
     spec = spec_of(clients=ClientsSpec(mode="pinned", **clients))
-    seconds = Formation(spec, store, store, setup_seconds).wait()
+    seconds = await_formation(spec, store, setup_seconds).started.record.seconds["formation"]
     return None if seconds is None else round(seconds)
 
 
@@ -139,8 +149,7 @@ def test_a_store_that_has_to_be_empty_gets_no_write(key):
 @pytest.mark.parametrize(("workload", "is_possible"), [("set", True), ("queue", False), ("bank", False)])
 def test_only_workloads_with_separate_keys_get_an_extra_write(workload, is_possible):
     store = Store()
-    waiting = Formation(spec_of(workload=Named(name=workload)), store, store, 0)
-    waiting.wait()
+    waiting = await_formation(spec_of(workload=Named(name=workload)), store)
     assert (bool(store.values), waiting.seconds_for_workload) == (is_possible, 0 if is_possible else 30)
 
 

@@ -18,14 +18,12 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from rashomon.faults.schedule import PlannedInjection
-from rashomon.harness.engine.monitor import Leaders
-from rashomon.harness.engine.nemesis import Nemesis
-from rashomon.harness.engine.runtime import History
+from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import RECOVERED, harness_event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.replica_activity import AimedRead, ReplicaActivity
+from rashomon.harness.workloads.replica_activity import AimedRead
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 from rashomon.node.protocol import Outcome
 
@@ -61,17 +59,16 @@ class _Check:
 class RecoveryReads:
     """Chooses the reads after each healing, and evaluates their outcomes. Thread-safe."""
 
-    def __init__(
-        self, spec: RunSpec, nemesis: Nemesis, activity: ReplicaActivity, history: History, leaders: Leaders | None
-    ) -> None:
-        """With `leaders`, the clients use only those replicas, because the others may be stale by design."""
+    def __init__(self, run: ActiveRun) -> None:
+        spec = run.spec
         self._reads_are_current = looks_for_stale_reads(spec)
         self._has_sessions = not (self._reads_are_current or {*spec.checks.checkers} == _EVENTUAL_CHECKERS)
         """Whether the model may hold only for a client that stays with its replica."""
-        self._nemesis = nemesis
-        self._activity = activity
-        self._history = history
-        self._leaders = leaders
+        self._nemesis = run.nemesis
+        self._activity = run.clients.activity
+        self._history = run.history
+        self._leaders = run.environment.leaders
+        """If set, the clients use only those replicas, because the others may be stale by design."""
         self._lock = threading.Lock()
         self._check = _Check(None, 0)
         self.unread: list[AimedRead] = []

@@ -16,7 +16,7 @@ def parts_of(spec: RunSpec, system: System) -> list[RunPart]:
     is_real = not kind.is_simulated
     has_action_logs = is_real and kind.runs_on_this_machine
     condition_by_path = {
-        "runs.formation:FormationWait": is_real and system.client_interface,
+        "runs.formation:Formation": is_real and system.client_interface,
         "runs.parts.scenes:SceneRuns": is_real and spec.workload.options.get(SCENE_SECONDS),
         "runs.parts.crash_points:CrashPoints": is_real and spec.nemesis.point_streams,
         "runs.parts.traffic:TrafficRecording": is_real,

@@ -56,7 +56,7 @@ class PlannedClients(Clients):
     """Clients that are created as the plan needs them."""
 
     def _initial_clients(self, scenario: ScenarioSpec | None, order: StepOrder | None) -> list[ClientProcess]:
-        self._clients_by_node: dict[str, list[_PlannedClient]] = {node: [] for node in self._context.replicas}
+        self._clients_by_node: dict[str, list[_PlannedClient]] = {node: [] for node in self.context.replicas}
         return []
 
     def submit(self, node: str, operation: Operation, on_completion: Callable[[], None]) -> None:
@@ -66,7 +66,7 @@ class PlannedClients(Clients):
             if len(self._clients) == self._spec.concurrency:
                 on_completion()
                 return
-            client = _PlannedClient(self._context, len(self._clients), moves=False)
+            client = _PlannedClient(self.context, len(self._clients), moves=False)
             client.selector.select(node)
             self._clients.append(client)
             self._clients_by_node[node].append(client)
