@@ -34,7 +34,7 @@ from rashomon.harness.spec.accept import AcceptEntry
 
 _USUAL_LOSS_SECONDS = 1.5
 """Without an entry, a write that is this close to a disruption is taken for lost rather than for late."""
-_ERROR = "set aside by an entry of `accept`"
+_ERROR = "excluded by an entry of `accept`"
 
 
 @dataclass(frozen=True)
