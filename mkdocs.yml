@@ -31,17 +31,16 @@ markdown_extensions:
 nav:
   - Home: README.md
   - Tutorial:
-      - tutorial/first-run.md
-      - tutorial/read-a-report.md
-      - tutorial/test-your-service.md
-      - tutorial/find-and-shrink.md
+      - tutorial/install.md
+      - tutorial/start-the-cluster.md
+      - tutorial/run-a-campaign.md
+      - tutorial/fix-the-bug.md
+      - tutorial/search-and-ci.md
   - How-to guides:
+      - how-to/run-the-cluster.md
       - how-to/write-a-campaign.md
       - how-to/inject-faults.md
-      - how-to/inject-faults-by-hand.md
-      - how-to/write-a-scenario.md
-      - how-to/debug-a-failed-run.md
-      - how-to/measure-failover.md
+      - how-to/troubleshooting.md
       - how-to/describe-a-service.md
       - how-to/write-a-client.md
       - how-to/test-a-database.md
@@ -49,11 +48,9 @@ nav:
       - how-to/search.md
       - how-to/accept-known-findings.md
       - how-to/use-in-ci.md
-      - how-to/test-a-flask-store.md
-      - how-to/use-the-runner.md
+      - how-to/check-a-history.md
       - how-to/find-races.md
       - how-to/test-a-maelstrom-program.md
-      - how-to/check-a-history.md
       - how-to/simulation.md
       - how-to/write-an-extension.md
   - Replication course:
@@ -73,10 +70,10 @@ nav:
       - course/availability.md
   - Concepts:
       - concepts/verdicts.md
-      - concepts/anomalies.md
       - concepts/consistency-models.md
-      - concepts/clusters.md
+      - concepts/anomalies.md
       - concepts/known-bugs.md
+      - benchmarks.md
       - concepts/glossary.md
   - Reference:
       - reference/commands.md
@@ -98,4 +95,3 @@ nav:
       - reference/python-api.md
       - reference/compatibility.md
       - reference/upgrading.md
-  - Benchmarks: benchmarks.md

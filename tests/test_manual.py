@@ -61,6 +61,19 @@ def test_the_table_of_contents_has_every_page() -> None:
     assert set(MANUAL) - listed == {DOCS / "README.md"}
 
 
+@pytest.mark.lint
+def test_the_readme_is_short() -> None:
+    lines = (ROOT / "README.md").read_text("utf-8").splitlines()
+    assert len(lines) <= 110, "move details into the manual"
+    assert [line for line in lines if len(line) > 130] == []
+
+
+@pytest.mark.lint
+def test_a_page_shows_each_image() -> None:
+    text = "".join(page.read_text("utf-8") for page in PAGES)
+    assert [image.name for image in (DOCS / "images").iterdir() if f"images/{image.name})" not in text] == []
+
+
 @pytest.mark.slow
 def test_pages_exist_that_programs_name() -> None:
     for source in SOURCES:
@@ -199,11 +212,10 @@ def has_examples(page: Path) -> bool:
     return bool(re.search(r"^```(sh|console)$", page.read_text("utf-8"), re.MULTILINE))
 
 
-# tests/cli/end_to_end/ runs the tutorial. The other pages need Docker or a database; end-to-end tests use their example files.
+# End-to-end tests run these pages or use their example files, because the pages need Docker, a database or a store.
 NOT_RUN_HERE = (
     "tutorial/*",
     "test-a-database.md",
-    "test-a-flask-store.md",
     "describe-a-service.md",
     "how-to/search.md",
     "test-crash-recovery.md",

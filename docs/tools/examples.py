@@ -1,6 +1,6 @@
 """Runs the commands on a page of the manual in one shell, in order, as a reader who pastes them would.
 
-    python -m docs.tools.examples docs/tutorial/first-run.md    print each command with its real output
+    python -m docs.tools.examples docs/tutorial/install.md    print each command with its real output
 
 The language of a fenced block says what it is:
 

@@ -89,7 +89,8 @@ def up_command(
 def exec_command(replica: str, command: tuple[str, ...]) -> None:
     """Run COMMAND in the network namespace and the working directory of REPLICA.
 
-    This works for an external system that was started with `rashomon up`.
+    This works for an external system that was started with `rashomon up`. In a Compose project, COMMAND runs in the
+    replica's container, so the image must have it.
 
     Examples (Redis must be installed):
 

@@ -85,6 +85,12 @@ class Promote(Fault):
     other replicas serve clients again once `rejoin` has succeeded after the healing, and they have caught up. Without
     `rejoin`, the old primary stays down.
 
+    Nothing is promoted if the newest standby has no command, or if a standby is down. If neither reads nor the traffic show the
+    writes, as with TLS, the clients wait until the standbys have caught up, and nothing is promoted during a partition.
+
+    A new primary that waits for a synchronous standby takes no writes until one has rejoined, so its description needs
+    `leader_role`. If replicas restart after a promotion, the commands should store the new roles, as `CONFIG REWRITE` does.
+
     The fault is verified by checking that the standby reports the leader's role, or without roles, that it acknowledges writes.
     """
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import subprocess
 import sys
@@ -62,14 +61,12 @@ print(rashomon.__file__, *sys.modules)
 
 
 @pytest.mark.slow
-def test_the_store_of_the_tutorial_runs_without_the_optional_parts(tmp_path: Path) -> None:
+def test_a_described_store_runs_without_the_optional_parts(tmp_path: Path) -> None:
     package = ROOT / "rashomon"
     shutil.copytree(
         package, tmp_path / "rashomon", ignore=lambda directory, _: OPTIONAL_PARTS if Path(directory) == package else ()
     )
-    tutorial = (ROOT / "docs/tutorial/test-your-service.md").read_text("utf-8")
-    (store,) = re.findall(r'title="store.py"\n(.*?)```', tutorial, re.DOTALL)
-    (tmp_path / "store.py").write_text(store)
+    shutil.copy(ROOT / "tests/support/stale_backup_store.py", tmp_path / "store.py")
     (tmp_path / "store.yaml").write_text(DESCRIPTION.replace("PYTHON", sys.executable))
     ran = subprocess.run([sys.executable, "-c", PROGRAM], cwd=tmp_path, capture_output=True, text=True)
     assert ran.returncode == 0, ran.stderr

@@ -1,4 +1,7 @@
-"""Every command in the README and the tutorial works when it is pasted into a shell, in order, in a fresh clone."""
+"""Every command in the README and the tutorial's first chapter works when it is pasted into a shell, in order, in a fresh clone.
+
+tests/harness/systems/end_to_end/test_own_toxiproxy.py runs the other chapters, which need containers.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,6 @@ from tests.support import ROOT
 from tests.support.manual import DOCS, without_docker
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-
-CHAPTERS = sorted((DOCS / "tutorial").glob("*.md"), key=lambda page: page.read_text("utf-8"))  # the titles are numbered
 
 
 @pytest.fixture
@@ -56,11 +57,9 @@ def new_shell(tmp_path: Path) -> dict[str, str]:
     return {**inherited, **offline, "PATH": os.pathsep.join([str(programs), *path])}
 
 
-@pytest.mark.parametrize("pages", [[ROOT / "README.md"], CHAPTERS], ids=["README", "tutorial"])
-def test_the_commands_work_and_print_what_the_pages_show(
-    pages: list[Path], clone: Path, new_shell: dict[str, str]
-) -> None:
-    text = "\n".join(page.read_text("utf-8") for page in pages)
+@pytest.mark.parametrize("page", [ROOT / "README.md", DOCS / "tutorial/install.md"], ids=["README", "tutorial"])
+def test_the_commands_work_and_print_what_the_pages_show(page: Path, clone: Path, new_shell: dict[str, str]) -> None:
+    text = page.read_text("utf-8")
     assert "" not in re.findall(r"^```(\w*).*?^```$", text, re.DOTALL | re.MULTILINE), "a block needs a language"
     # CI itself runs `make test` in a clean checkout. Here it is only expanded, since it would run the test suite again.
     # test_faults_by_hand.py runs the README's commands in containers.

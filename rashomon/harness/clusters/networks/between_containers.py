@@ -150,7 +150,11 @@ class Endpoint(NamedTuple):
 
 
 class OwnProxies:
-    """The proxies in the containers that are not replicas. A container has a server if it responds to Toxiproxy's API."""
+    """The proxies in the containers that are not replicas. A container has a server if it responds to Toxiproxy's API.
+
+    The caller and the proxy's upstream identify a link, so a project may have a proxy for each link, or one for each replica.
+    A fault affects the packets on their way to the proxy. Rashomon adds no toxics, and keeps those of the project.
+    """
 
     def __init__(self, host: Services, replicas: Collection[str], connect_from: Callable[[str], Connect]) -> None:
         self._host = host

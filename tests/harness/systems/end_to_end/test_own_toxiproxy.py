@@ -1,19 +1,25 @@
-"""The example store in containers, whose replicas reach each other through the project's own Toxiproxy."""
+"""The tutorial's store in containers, whose replicas reach each other through the project's own Toxiproxy."""
 
 from __future__ import annotations
 
 import json
+import re
+import shlex
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import pytest
 import yaml
 
 import rashomon
-from rashomon.harness.clusters.hosts.docker.compose import run_compose
+from docs.tools.examples import activated_environment, execute, steps_of
+from rashomon.harness.clusters.hosts.docker.compose import compose_command, run_compose
 from tests.support.manual import DOCS
+from tests.support.ports import free_port
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.slow, pytest.mark.docker]
@@ -27,7 +33,17 @@ http:
     write: {request: "PUT /kv/{key}", body: "{value}"}
     read: {request: "GET /kv/{key}", result: "", missing: [{status: 404}]}
 """
-BUG = "entry = merge(key)  # stay available while the peers are unreachable"
+PROJECT = "rashomon-test-store"
+
+
+@cache
+def port_instead_of(published):
+    return free_port()
+
+
+def with_free_ports(text):
+    """Replace the ports 8001 to 8003, which the example publishes."""
+    return re.sub(r"(?<=:)800[123]\b", lambda port: str(port_instead_of(port[0])), text)
 
 
 @pytest.fixture
@@ -35,16 +51,29 @@ def store(tmp_path, monkeypatch):
     require_networks()
     directory = shutil.copytree(DOCS / "tutorial" / "store", tmp_path / "store")
     monkeypatch.chdir(directory)
-    compose = yaml.safe_load(Path("docker-compose.yml").read_text())
-    for service in compose["services"].values():
-        service.pop("ports", None)
-    Path("docker-compose.yml").write_text(yaml.safe_dump(compose))
+    for file in (directory / "docker-compose.yml", directory / "examples.txt"):
+        file.write_text(with_free_ports(file.read_text()))
     return directory
 
 
 def command(*arguments):
     done = subprocess.run([sys.executable, "-m", "rashomon", *arguments], capture_output=True, text=True)
     return done.returncode, done.stdout + done.stderr
+
+
+def chapter(name):
+    """Return the steps of a chapter of the tutorial, for this machine's Compose."""
+    compose = shlex.join([*compose_command(), "--project-name", PROJECT])
+    page = with_free_ports((DOCS / "tutorial" / f"{name}.md").read_text("utf-8"))
+    return steps_of(page.replace("docker compose ", f"{compose} "))
+
+
+def paste(steps):
+    """Run steps, and compare their output with the page. Return the last result of each command, by its first two words."""
+    results = execute(steps, Path.cwd(), {**activated_environment(), "no_proxy": "localhost"})
+    problems = [result.problem for result in results if result.problem]
+    assert not problems, "\n\n".join(problems)
+    return {" ".join(result.step.commands.split()[:2]): result for result in results}
 
 
 def use_one_proxy_for_each_replica(upstream="store{}:8000"):
@@ -68,24 +97,32 @@ def run_with(*faults):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
-def test_three_commands_find_the_bug_and_the_fix_passes(store):
-    run_compose(store / "docker-compose.yml", "rashomon-test-store", ["up", "--detach"], {}, 300)
+@pytest.mark.timeout(1200)
+def test_the_tutorial_finds_the_bug_and_the_fix_passes(store):
+    up, *by_hand = chapter("start-the-cluster")
     try:
+        paste([up])
         assert "rashomon up NAME.yaml" in command("status")[1]
-        code, output = command("init", "docker-compose.yml", "--name", "store", "--examples", "examples.txt")
-        assert code == 0, output
-        code, output = command("run", "break-store.yaml")
-        assert (code, "Stale read" in output, "3 replicas, docker" in output) == (1, True, True), output
-        source = Path("store.py").read_text()
-        assert BUG in source
-        Path("store.py").write_text(source.replace(BUG, "raise"))
-        code, output = command("run", "break-store.yaml", "--cluster", "docker")
-        assert (code, "Linearizable" in output) == (0, True), output
+        assert paste(by_hand)["rashomon init"].exit_code == 0
     finally:
-        run_compose(
-            store / "docker-compose.yml", "rashomon-test-store", ["down", "--volumes", "--rmi", "local"], {}, 120
-        )
+        command("down", "--cluster", "docker")
+        run_compose(store / "docker-compose.yml", PROJECT, ["down", "--volumes", "--rmi", "local"], {}, 120)
+    assert paste(chapter("run-a-campaign"))["rashomon run"].exit_code == 1
+    fix = [
+        replace(step, commands=step.commands.replace("rashomon run", "rashomon run --cluster docker"))
+        for step in chapter("fix-the-bug")
+    ]
+    assert paste(fix)["rashomon run"].exit_code == 0
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_the_search_of_the_tutorial_finds_a_second_bug_and_its_regression_test_passes(store):
+    earlier_steps = chapter("start-the-cluster") + chapter("fix-the-bug")
+    paste([step for step in earlier_steps if step.commands.startswith(("rashomon init", "sed"))])
+    result_by_command = paste(chapter("search-and-ci"))
+    assert result_by_command["rashomon explore"].exit_code == 1
+    assert result_by_command["rashomon run"].exit_code == 0
 
 
 def test_faults_reach_the_links_of_a_proxy_that_all_callers_share(store):

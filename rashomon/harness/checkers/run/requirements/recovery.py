@@ -5,6 +5,9 @@ After healing, `engine.replica_recovery` waits for every replica and records the
     {"type": "info", "process": "harness", "f": "replicas awaited", "value": "n3 did not respond normally within 60 s",
      "replicas": ["n3"], "since": 20412000000, "awaited": ["n1", "n2", "n3"], "disk_errors": ["n2"]}
 
+A normal response is a success, a redirect to the leader, or the error that standbys returned before the first fault. A standby
+can respond although its replication has ended, so the verdict is `unknown` if it has had disk errors and has not restarted.
+
 `disk_errors` lists the replicas that have received disk errors since their last start. Only local clusters record it,
 and only real clusters record `awaited`.
 """
