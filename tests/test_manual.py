@@ -62,6 +62,12 @@ def test_the_table_of_contents_has_every_page() -> None:
 
 
 @pytest.mark.lint
+def test_the_manual_is_short() -> None:
+    words = sum(len(page.read_text("utf-8").split()) for page in MANUAL)
+    assert words <= 60_000, "leave out rare cases, or move them into a message or a docstring"
+
+
+@pytest.mark.lint
 def test_the_readme_is_short() -> None:
     lines = (ROOT / "README.md").read_text("utf-8").splitlines()
     assert len(lines) <= 110, "move details into the manual"
