@@ -1,4 +1,10 @@
-"""The analysis of a search on real replicas: `report.html` and `summary.md` in the search's directory.
+"""The summary of a search on real replicas, and its analysis: `report.html` and `summary.md` in the search's directory.
+
+    summary.py         `SearchSummary`, which all outputs of a search format
+    finding_summary.py what the summary says about each finding
+    consistency.py     the consistency report
+    invocation.py      what is new, in doubt or untried at the end of an invocation
+    coverage.py        the values, ballast and crash points that were tried, and the repeats of earlier findings
 
     analysis.py        `Analysis`, the content of both files
     tested_system.py   the set-up of a system, and the limits of the method for it

@@ -16,13 +16,12 @@ from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
 from rashomon.analysis.isolation import LevelRow, table_of_levels
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import read_setup
+from rashomon.analysis.summary import SearchSummary, saved_names, summarize_state
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS, in_order
-from rashomon.harness.explore.real.accepted import accepted_damage
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.search import Search
@@ -82,7 +81,7 @@ class Analysis:
     """The content of `report.html` and `summary.md`. Its strings may contain secrets until `secrets` has hidden them."""
 
     directory: Path
-    state: SearchState
+    summary: SearchSummary
     systems: list[SystemAnalysis]
     findings: list[AnalyzedFinding]
     secrets: Secrets
@@ -90,20 +89,12 @@ class Analysis:
     """The result of any run, for the date and the machine."""
     has_setup: bool = False
     """False if it was built from the saved search alone."""
-    remarks: Sequence[str] = ()
-    """Sentences about the search that readers need before they trust its results."""
-    untried: Sequence[str] = ()
-    """Sentences about what was not tried, apart from fault patterns."""
-
-    @property
-    def tables(self) -> list[ConsistencyTable]:
-        return [system.table for system in self.systems if system.table]
 
     @property
     def limits(self) -> list[str]:
         """The sentences about the limits of the method that apply to this search."""
         limits = list(dict.fromkeys(limit for system in self.systems for limit in system.limits))
-        if self.state.earlier_findings:
+        if self.summary.state.earlier_findings:
             limits.append(
                 "The repeats of an earlier finding only recreate its situation. They also pass if a change has merely made "
                 "the bug rarer, or made it need more data. If a fix has made that situation impossible, they cannot confirm it."
@@ -114,32 +105,28 @@ class Analysis:
         return next(system for system in self.systems if any(own is finding for own in system.findings))
 
 
-def analyze_search(search: Search, directory: Path, remarks: Sequence[str], untried: Sequence[str]) -> Analysis:
+def analyze_search(search: Search, summary: SearchSummary, directory: Path) -> Analysis:
     """Return the analysis of a search that this process has executed."""
     setups, secrets = describe_systems(search)
-    analysis = _analyze(search.state, directory, dict(enumerate(setups)), secrets)
-    return replace(analysis, has_setup=True, remarks=remarks, untried=untried)
+    return replace(_analyze(summary, directory, dict(enumerate(setups)), secrets), has_setup=True)
 
 
 def analyze_saved_search(state: SearchState, directory: Path) -> Analysis:
     """Return the analysis of a search without its set-up. This reads only the results."""
-    name_by_subject = {run.subject: split_case(run.case).system for run in reversed(state.runs)}
-    for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
-        name_by_subject.setdefault(finding.subject, finding.best.choice.system)
-    setups = {subject: TestedSystem(name) for subject, name in sorted(name_by_subject.items())}
-    return _analyze(state, directory, setups, Secrets())
+    name_by_subject = saved_names(state)
+    setups = {subject: TestedSystem(name) for subject, name in name_by_subject.items()}
+    return _analyze(summarize_state(state, name_by_subject), directory, setups, Secrets())
 
 
-def _analyze(state: SearchState, directory: Path, setups: dict[int, TestedSystem], secrets: Secrets) -> Analysis:
-    findings = analyze_findings(state, directory, _MAX_PROOFS)
+def _analyze(summary: SearchSummary, directory: Path, setups: dict[int, TestedSystem], secrets: Secrets) -> Analysis:
+    findings = analyze_findings(summary, directory, _MAX_PROOFS)
     systems = []
     for subject, setup in setups.items():
-        runs = [run for run in state.runs if run.subject == subject]
-        table = table_of_search(state, subject, setup.name)
-        own = [finding for finding in findings if finding.saved.subject == subject]
+        system = summary.systems[subject]
+        own = [finding for finding in findings if finding.summary.saved.subject == subject]
         for finding in own:
-            _complete(finding, setup, table, directory, secrets)
-        paths = filter(None, (find_run(directory, run.folder) for run in runs))
+            _complete(finding, setup, system.table, directory, secrets)
+        paths = filter(None, (find_run(directory, run.folder) for run in system.runs))
         results = [read_results(path, []) for path in paths]
         if latest := next((result for result in reversed(results) if result.checks), None):
             setup.stored = read_setup(latest, setup.file_name, secrets)
@@ -147,17 +134,17 @@ def _analyze(state: SearchState, directory: Path, setups: dict[int, TestedSystem
             SystemAnalysis(
                 setup,
                 results,
-                state.tally(subject, setup.name),
-                table,
-                measure_availability(state, subject, directory, len(setups)),
+                system.tally,
+                system.table,
+                measure_availability(system.runs, directory, len(setups)),
                 own,
-                _tried_patterns(runs, state),
+                _tried_patterns(system.runs, summary.state),
                 table_of_levels(results),
-                summarize_accepted(accepted_damage(state, subject)),
+                summarize_accepted(system.accepted),
             )
         )
     sample = next((system.results[-1] for system in systems if system.results), None)
-    return Analysis(directory, state, systems, findings, secrets, sample)
+    return Analysis(directory, summary, systems, findings, secrets, sample)
 
 
 def _complete(
@@ -165,13 +152,14 @@ def _complete(
 ) -> None:
     """Add what the finding's system and the search's directory know about it."""
     cells = table.cells if table else []
-    finding.kinds = in_order(cell.faults for cell in cells if finding.label in (entry.text for entry in cell.evidence))
+    finding.kinds = in_order(
+        cell.faults for cell in cells if finding.summary.label in (entry.text for entry in cell.evidence)
+    )
     if finding.proof:
         finding.stored = read_setup(finding.proof.result, setup.file_name, secrets)
-    if finding.index is None:
+    if finding.summary.index is None:
         return
-    finding.design = setup.design_by_finding.get(finding.index, finding.design)
-    path = campaign_path(directory, finding.index)
+    path = campaign_path(directory, finding.summary.index)
     with suppress(OSError, ValueError, yaml.YAMLError):
         if path.is_file() and not path.is_symlink():
             finding.campaign = campaign_text(path.read_text("utf-8"), setup, secrets)
@@ -181,7 +169,8 @@ def finding_labels(run: Run, state: SearchState) -> list[str]:
     """Return the labels of the findings that a run has shown, under the numbers that they have after merging."""
     indexes = {index for index, finding in enumerate(state.findings) if finding.folder == run.folder}
     indexes.update(index for index in run.findings if 0 <= index < len(state.findings))
-    merged = (state.findings[index].merged_into for index in indexes)
+    real = state.real_findings
+    merged = (real[index].merged_into if index in real else None for index in indexes)
     current = {index if into is None else into for index, into in zip(indexes, merged, strict=True)}
     return [f"finding {index + 1}" for index in sorted(current)]
 

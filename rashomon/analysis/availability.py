@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import statistics
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,8 +15,9 @@ from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.downtime import CallIndex
 from rashomon.harness.diagnosis.fault_kinds import in_order, kind_of_injection
+from rashomon.harness.earlier_formats import current_failovers
 from rashomon.harness.explore.real.saved_runs import find_run
-from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.state import Run
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.run_directory import read_results
@@ -105,18 +107,18 @@ class ServiceTimes:
 
 def _failovers(history: SavedHistory, result: RunResult, options: CheckOptions) -> dict[int, dict[str, Any]]:
     """Return the `failovers` of the availability checker, by the number of their fault."""
-    stored = result.statistics(Availability.name).get("failovers", ())
-    if not (stored and "replica" in stored[0]):  # the run has not used that checker, or an earlier version of it
+    stored = current_failovers(result.statistics(Availability.name))
+    if not stored:  # the run may not have used that checker
         stored = Availability().check(history, options).statistics.get("failovers", ())
     return {failover["number"]: failover for failover in stored}
 
 
-def measure_availability(state: SearchState, subject: int, directory: Path, systems: int) -> ServiceTimes:
+def measure_availability(runs: Sequence[Run], directory: Path, systems: int) -> ServiceTimes:
     """Measure the runs of fault patterns. Other runs repeat one fault many times, or have fewer replicas."""
     availability = ServiceTimes()
     remaining_bytes = _MAX_HISTORY_BYTES // systems
-    for run in state.runs:
-        is_measured = run.subject == subject and run.purpose == "shape" and run.verdict != "failed"
+    for run in runs:
+        is_measured = run.purpose == "shape" and run.verdict != "failed"
         with suppress(Exception):  # the files of a run may contain anything
             if is_measured and (path := find_run(directory, run.folder)):
                 size = (path / "history.jsonl").stat().st_size

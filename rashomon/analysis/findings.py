@@ -8,18 +8,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.analysis.finding_summary import FindingSummary
 from rashomon.analysis.stored_setup import StoredSetup
+from rashomon.analysis.summary import SearchSummary
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
-from rashomon.harness.checkers.run.liveness import NO_PROGRESS
-from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries
-from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.diagnosis.log_lines import read_log_lines
-from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.saved_runs import find_run
-from rashomon.harness.explore.real.sightings import rank_of
-from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.headline import headline_of_finding, read_shown_findings
@@ -29,7 +25,7 @@ from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.systems.death import ANSI_COLOR, quoted_error
-from rashomon.harness.text import capitalize, counted, join_names, shorten
+from rashomon.harness.text import counted, join_names, shorten
 
 _MAX_LISTED_FAULTS = 10
 _MAX_EVENTS_FOR_CONTEXT = 200_000
@@ -40,7 +36,6 @@ _ACTION_BY_KIND = {
     POWER_LOSS: "cut the power of {}",
     PAUSE: "pause {}",
 }
-_RECOVER = "If an operator has to act after such a fault, the description's `recover` script can take that step."
 
 _MAX_LINES_BEFORE = 24
 _MAX_LINES_AFTER = 16
@@ -62,13 +57,9 @@ class RunExcerpt(NamedTuple):
 class AnalyzedFinding:
     """One finding of a search. Without its run, only the fields that the saved search has are set."""
 
-    label: str
-    """Such as `finding 2`, as in the cells of the table."""
-    saved: RealFinding
+    summary: FindingSummary
     headline: str
     observed: Sequence[str]
-    index: int | None = None
-    """The index in `SearchState.findings`. None for a finding from before a change of the system."""
     damage: str = ""
     pattern: str = ""
     """The name of the faults of its run, such as `the leader is isolated`."""
@@ -87,56 +78,18 @@ class AnalyzedFinding:
 
     @property
     def anchor(self) -> str:
-        return self.label.replace(" ", "-")
-
-    @property
-    def expected(self) -> str:
-        is_known = self.saved.guarantee and not self.saved.is_final
-        return f"The search required that {self.saved.guarantee}." if is_known else ""
-
-    @property
-    def crash_points(self) -> list[str]:
-        return [held.describe_kill() for held in self.saved.confirmed_crashes]
-
-    @property
-    def recurrence(self) -> str:
-        saved = self.saved
-        if self.index is None:
-            return "It was found before the system changed, and too few repeats since then have shown that it is fixed."
-        if saved.is_final or saved.is_scene:
-            return "The run that found it has repeated it."
-        occurrence = f"It occurred in {counted(saved.runs, 'run')} of the search"
-        doubt = (
-            " The search has not tested yet whether it also occurs without a fault."
-            if _may_need_no_fault(saved)
-            else ""
-        )
-        if saved.points and saved.reduction.stage in ("isolation", "finished"):  # these follow the control
-            occurrence += ", but not when replicas were killed on a timer instead of at crash points"
-        if not saved.best.tried:
-            return f"{occurrence}. The search has not repeated the run that found it yet.{doubt}"
-        reduced = f" The search has simplified the run ({', '.join(saved.changes)})." if saved.changes else ""
-        return f"{occurrence}. In deliberate repeats, it was {saved.reproduction}.{reduced}{doubt}"
+        return self.summary.label.replace(" ", "-")
 
 
-def _may_need_no_fault(saved: RealFinding) -> bool:
-    """Return whether faults preceded a finding in all its runs, and no run with fewer faults has lacked it."""
-    choice = saved.best.choice
-    if saved.isolation or saved.confirmed_crashes or saved.cause.startswith(FAILED_START):
-        return False
-    if not (saved.sightings and all(damage.faults for damage in saved.sightings)):
-        return False
-    removals = {change for change, smaller in smaller_versions(choice) if len(smaller.faults) < len(choice.faults)}
-    return removals.isdisjoint(saved.reduction.rejected)
-
-
-def analyze_findings(state: SearchState, directory: Path, max_proofs: int) -> list[AnalyzedFinding]:
+def analyze_findings(summary: SearchSummary, directory: Path, max_proofs: int) -> list[AnalyzedFinding]:
     """Return the findings that count, the worst first. Only the first `max_proofs` get a proof."""
-    findings = [_from_state(f"finding {index + 1}", state.findings[index], index) for index in state.worst_first()]
-    pending = (earlier for earlier in state.earlier_findings if earlier.is_pending)
-    findings += [_from_state(f"earlier finding {earlier.number + 1}", earlier.finding, None) for earlier in pending]
+    findings = [
+        _without_proof(finding, summary.promise_by_finding.get(index, finding.design))
+        for index, finding in summary.findings.items()
+    ]
+    findings += [_without_proof(earlier, earlier.design) for earlier in summary.earlier_findings]
     for position, finding in enumerate(findings[:max_proofs]):
-        for folder, number in _examples(state, finding):
+        for folder, number in finding.summary.examples:
             with suppress(Exception):  # the files of a run may contain anything
                 if path := find_run(directory, folder):
                     findings[position] = _with_proof(finding, read_run_directory(path), number)
@@ -144,71 +97,34 @@ def analyze_findings(state: SearchState, directory: Path, max_proofs: int) -> li
     return findings
 
 
-def _from_state(label: str, saved: RealFinding, index: int | None) -> AnalyzedFinding:
-    lines = saved.sentence.splitlines()
-    headline = (
-        lines[0].rstrip(".") if saved.is_final and lines else capitalize(", ".join(saved.anomalies) or "violation")
-    )
-    pattern = saved.best.choice.faults_name
+def _without_proof(summary: FindingSummary, design: str) -> AnalyzedFinding:
+    pattern = summary.saved.best.choice.faults_name
     return AnalyzedFinding(
-        label,
-        saved,
-        f"{headline} ({saved.cause})" if saved.cause else headline,
-        lines,
-        index,
+        summary,
+        summary.title,
+        summary.saved.sentence.splitlines(),
         pattern=pattern,
-        steps=[_describe_start(saved), f"Inject these faults: {pattern or 'none'}."],
-        design=_describe_design(saved),
+        steps=[_describe_start(summary), f"Inject these faults: {pattern or 'none'}."],
+        design=design,
     )
 
 
-def _describe_design(saved: RealFinding) -> str:
-    sentences = [_RECOVER] if saved.anomalies[:1] == [NO_PROGRESS] else []
-    if line := saved.accept_line or narrowest_entries(saved.behaviors):
-        sentences.append(f"If this is known, the line `{line}` in the description accepts it. Fill in the reason.")
-    return " ".join(sentences)
-
-
-def _examples(state: SearchState, finding: AnalyzedFinding) -> list[tuple[str, int]]:
-    """Return the runs that show a finding, each with the index of its proof. The worst damage with a cause comes first."""
-    saved = finding.saved
-    own = saved.folder, saved.proof
-    if finding.index is None or saved.isolation or saved.confirmed_crashes:  # only its own run has the isolated cause
-        return [own]
-    runs = {number for number, run in enumerate(state.runs) if finding.index in run.findings}
-    members = [
-        sighting
-        for sighting in state.sightings
-        if sighting.run in runs and replace(sighting.damage, finding=0) in saved.sightings
-        if sighting.damage.guarantee == saved.guarantee
-    ]
-    members.sort(
-        key=lambda member: (
-            rank_of(member.damage),
-            not member.damage.cause,
-            (member.folder, member.damage.finding) != own,
-        )
-    )
-    return list(dict.fromkeys([*((member.folder, member.damage.finding) for member in members), own]))
-
-
-def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> AnalyzedFinding:
-    saved = finding.saved
+def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int | None) -> AnalyzedFinding:
+    summary = finding.summary
     result = run.results
-    sentences = [found.sentence for found in result.findings]
-    if saved.is_final or (saved.isolation and saved.sentence in sentences):  # the search has not stored their index
-        number = sentences.index(saved.sentence)
+    if number is None:
+        number = [found.sentence for found in result.findings].index(summary.saved.sentence)
     operations = read_operations(run.events) if len(run.events) <= _MAX_EVENTS_FOR_CONTEXT else []
     shown = read_shown_findings(run, operations, numbers=[number])
     (view,) = shown.findings
-    is_loss = saved.guarantee == guarantees.WRITES_KEPT and not saved.is_final
+    is_loss = summary.guarantee == guarantees.WRITES_KEPT
     finding = replace(finding, headline=headline_of_finding(view, shown).text)
     if crash := result.findings[number].replica_exit:
         view = _show_crash(finding, view, run, crash)
     finding.observed = [view.lines.headline, *view.lines.details]
     finding.pattern = result.nemesis if shown.faults else ""
     finding.damage = f"In one run, {result.gone}." if is_loss and result.gone else ""
-    finding.steps = [_describe_start(saved, run), *_describe_faults(shown.faults, view.ended)]
+    finding.steps = [_describe_start(summary, run), *_describe_faults(shown.faults, view.ended)]
     messages = finding_messages(run, shown, read_log_lines(run.path, shown.faults))[number]
     if view.scene:
         finding.steps = [f"Start the replicas, and follow the script {view.scene.file_name}. No fault is needed."]
@@ -228,11 +144,11 @@ def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, 
     return replace(view, sentence=plain_text(f"{event}. Its log shows this:"))
 
 
-def _describe_start(saved: RealFinding, run: RunDirectory | None = None) -> str:
-    choice = saved.best.choice
+def _describe_start(summary: FindingSummary, run: RunDirectory | None = None) -> str:
+    choice = summary.saved.best.choice
     replicas = run.results.replicas if run else choice.replicas
     start = f"Start {counted(replicas, 'replica')}" if isinstance(replicas, int) else "Start the replicas"
-    functions = [f"`{name}`" for name in run.results.operations.by_function] if run and not saved.is_final else []
+    functions = [f"`{name}`" for name in run.results.operations.by_function] if run and summary.guarantee else []
     load = f"{join_names(functions)} requests" if functions else f"the requests of the workload `{choice.workload}`"
     return f"{start}, and let the clients send {load}."
 

@@ -20,10 +20,12 @@ def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]
     hide = analysis.secrets.hide
     sections = [
         SummarySection(
-            f"{capitalize(finding.label)}: {finding.headline}",
+            f"{capitalize(finding.summary.label)}: {finding.headline}",
             [],
             analysis.system_of(finding).tally.as_expected,
-            parts=list(_parts(analysis, finding, "" if finding.index is None else commands[finding.index])),
+            parts=list(
+                _parts(analysis, finding, "" if finding.summary.index is None else commands[finding.summary.index])
+            ),
         )
         for finding in analysis.findings
     ]
@@ -63,18 +65,18 @@ def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterat
         yield SectionPart("Set-up", f"`{setup.file_name}`, as stored with the run", stored.description.splitlines())
         if stored.start_lines:
             yield SectionPart("Start commands", "the same `start`, for a shell", stored.start_lines.splitlines())
-    for file in setup.files if finding.index is not None else ():
+    for file in setup.files if finding.summary.index is not None else ():
         if file.text:
             yield SectionPart("Configuration", f"`{file.name}`", file.text.splitlines())
     steps = [f"{number}. {step}" for number, step in enumerate(finding.steps, 1)]
-    yield SectionPart("Steps", " ".join(finding.crash_points), [step.replace("`", "") for step in steps])
-    if finding.expected:
-        yield SectionPart("Expected", finding.expected)
+    yield SectionPart("Steps", " ".join(finding.summary.crash_points), [step.replace("`", "") for step in steps])
+    if finding.summary.expected:
+        yield SectionPart("Expected", finding.summary.expected)
     facts = finding.proof.view.facts if finding.proof else ()
     observed = (
         [*facts, *finding.observed, *finding.trace.splitlines()] if finding.trace else [*finding.observed, *facts]
     )
     yield SectionPart("Observed", finding.damage, observed)
-    yield SectionPart("Recurrence", finding.recurrence, [command] if command else [])
+    yield SectionPart("Recurrence", finding.summary.recurrence, [command] if command else [])
     if finding.design:
         yield SectionPart("By design?", finding.design)

@@ -29,9 +29,9 @@ def keep_runs(analysis: Analysis) -> None:
     unused = set(filter(is_run_directory, kept.glob("*")))
     for finding in analysis.findings:
         # Today's files are not those of a finding from before a change.
-        files = () if finding.index is None else analysis.system_of(finding).setup.files
+        files = () if finding.summary.index is None else analysis.system_of(finding).setup.files
         proof = finding.proof and finding.proof.result.directory
-        for run in filter(None, [proof, find_run(analysis.directory, finding.saved.folder)]):
+        for run in filter(None, [proof, find_run(analysis.directory, finding.summary.saved.folder)]):
             copy = kept / run.name
             unused.discard(copy)
             if not copy.exists():

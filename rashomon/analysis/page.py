@@ -46,7 +46,7 @@ def analysis_page(analysis: Analysis) -> str:
     """Return the HTML. If it would be too large, the proofs of the milder findings are left out."""
     _secrets.set(analysis.secrets)
     template = _environment().get_template("analysis.html")
-    anchors = {finding.label: finding.anchor for finding in analysis.findings}
+    anchors = {finding.summary.label: finding.anchor for finding in analysis.findings}
 
     def link_of(name: str) -> str | None:
         """Return the URL of a finding or of a run directory."""
@@ -64,9 +64,9 @@ def analysis_page(analysis: Analysis) -> str:
         "paragraphs": opening_paragraphs(analysis),
         "anchors": anchors,
         "link_of": link_of,
-        "listed_runs": analysis.state.numbered_runs()[:_MAX_LISTED_RUNS],
+        "listed_runs": analysis.summary.state.numbered_runs()[:_MAX_LISTED_RUNS],
         "operations": (WRITES, READS),
-        "finding_labels": lambda run: finding_labels(run, analysis.state),
+        "finding_labels": lambda run: finding_labels(run, analysis.summary.state),
     }
     proofs = len(analysis.findings)
     while True:

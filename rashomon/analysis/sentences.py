@@ -25,7 +25,7 @@ class Paragraph(NamedTuple):
     """The finding whose label precedes `text`."""
 
     def __str__(self) -> str:
-        return f"{capitalize(self.finding.label)}{self.text}" if self.finding else self.text
+        return f"{capitalize(self.finding.summary.label)}{self.text}" if self.finding else self.text
 
 
 def title_of(analysis: Analysis) -> str:
@@ -73,12 +73,18 @@ def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
     """Return the text that follows the label of a finding."""
     where = " ".join(filter(None, [system and f"in {system}", circumstances(finding.kinds)]))
     error = "The last error in its log was `{}`.".format(finding.error.replace("`", "'")) if finding.error else ""
-    sentences = [f"{where and ', '}{where}.", f"{finding.headline}.", *finding.crash_points, error, finding.damage]
+    sentences = [
+        f"{where and ', '}{where}.",
+        f"{finding.headline}.",
+        *finding.summary.crash_points,
+        error,
+        finding.damage,
+    ]
     return " ".join(filter(None, sentences))
 
 
 def _describe_search(analysis: Analysis) -> Iterator[str]:
-    state = analysis.state
+    state = analysis.summary.state
     names = [f"`{system.setup.name}`" for system in analysis.systems]
     effort = f"{counted(state.run_count, 'run')} and {state.seconds / 60:.1f} minutes"
     yield f"Rashomon tested {join_names(names) or 'nothing'} in {effort}."
@@ -109,7 +115,7 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
 def _differences(analysis: Analysis) -> dict[str, list[str]]:
     """Return for each guarantee the kinds of fault under which the systems have different results."""
     states_by_cell: dict[tuple[str, str], set[str]] = {}
-    for row in (row for table in analysis.tables for row in table.rows):
+    for row in (row for table in analysis.summary.tables for row in table.rows):
         for cell in (cell for cell in row.cells if not cell.is_empty):
             states_by_cell.setdefault((row.guarantee, cell.faults), set()).add(cell.state)
     kinds_by_guarantee: dict[str, list[str]] = {}

@@ -23,8 +23,6 @@ from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import StoredSetup, shown_yaml
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.membership import without_requirements
-from rashomon.harness.campaign.consistency import suggest_eventual_consistency
-from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
@@ -180,8 +178,6 @@ class TestedSystem:
     patterns_by_skip_reason: Mapping[str, Sequence[str]] = field(default_factory=dict)
     limits: Sequence[str] = ()
     """Sentences about the limits of the method that follow from the set-up."""
-    design_by_finding: Mapping[int, str] = field(default_factory=dict)
-    """For the findings that a line of the description would allow, the sentence that names the line."""
 
     @property
     def title(self) -> str:
@@ -248,12 +244,6 @@ def _describe(search: Search, number: int, files: Sequence[NamedFile]) -> Tested
         ],
         patterns_by_skip_reason=skipped,
         limits=list(_limits(plan)),
-        design_by_finding={
-            index: sentence
-            for index, finding in search.state.distinct_findings().items()
-            if finding.subject == number and finding.guarantee == READS_CURRENT
-            if (sentence := suggest_eventual_consistency(subject.case(finding.best.choice), finding.anomalies))
-        },
     )
 
 

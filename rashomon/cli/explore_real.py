@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,9 @@ import yaml
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.analysis.finding_summary import FindingSummary
+from rashomon.analysis.invocation import with_invocation
+from rashomon.analysis.summary import SearchSummary, summarize_state
 from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.cli.options import executor_and_jobs, interruptible, select_cases
 from rashomon.cli.output.analysis_files import write_analysis
@@ -29,45 +33,36 @@ from rashomon.cli.output.ci import (
     verdict_text,
 )
 from rashomon.cli.output.consistency import print_consistency
+from rashomon.cli.output.flow_findings import FlowPrinter
 from rashomon.cli.output.json_document import JsonFields
-from rashomon.cli.output.real_conclusion import describe_changes, headline_of
-from rashomon.cli.output.real_coverage import (
-    describe_ballast,
-    describe_changed_values,
-    describe_points,
-    describe_recheck,
-)
 from rashomon.cli.output.real_findings import FindingPrinter, describe_example, repeat_command
-from rashomon.cli.output.real_progress import describe_failures
+from rashomon.cli.output.real_progress import describe_failures, describe_finding
 from rashomon.cli.output.real_runs import SearchPrinter
 from rashomon.cli.output.terminal import console, print_line, print_plain
 from rashomon.faults.membership import without_requirements
-from rashomon.harness.campaign.consistency import suggest_eventual_consistency
+from rashomon.flows.search_state import is_recording
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import consistency_as_json
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.accepted_repeats import repeats_of_accepted
-from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.earlier_formats import result_of
 from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, save_state, start_search
 from rashomon.harness.explore.real.runner import SearchRunner
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import RealFinding, verdicts_of
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.history.operations import grouped
-from rashomon.harness.outcome import CommandOutcome, Tally
+from rashomon.harness.outcome import CommandOutcome
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory
 from rashomon.harness.sources import short_name, source_of
-from rashomon.harness.text import counted, join_names
+from rashomon.harness.text import capitalize, counted
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -128,10 +123,10 @@ def explore_real(
             search.state.set_aside_earlier_doubts()
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
-            printer = FindingPrinter(out, search, directory, campaign)
+            flows = FlowPrinter(out, search)
             failures = 0
             try:
-                display = SearchPrinter(out, search, printer, interrupt)
+                display = SearchPrinter(out, search, flows, interrupt)
                 runner = SearchRunner(
                     display,
                     search,
@@ -150,68 +145,49 @@ def explore_real(
                         f"[bold red]{describe_failures(failures)}[/]: fix that first. If the system is a single server, "
                         "use a campaign with `replicas: 1`."
                     )
-                for finding in search.state.findings:
-                    finding.headline = headline_of(finding)
+                for finding in search.state.real_findings.values():
+                    finding.headline = describe_finding(finding, result_of(finding))
                 save_state(directory, search.state, search.subjects)
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(_json_fields(search), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
-                tables = [
-                    table
-                    for number, plan in enumerate(search.plans)
-                    if (table := table_of_search(search.state, number, plan.subject.name))
-                ]
-                fields["consistency"] = consistency_as_json(tables)
-    remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search)]
-    remarks += [sentence for plan in search.plans for sentence in describe_changed_values(plan)]
-    suggestions = _suggest_promise(search)
-    untried_lines = fields["untried"] = list(_describe_untried(search))
-    printer.print_remaining()
+                summary = summarize_state(search.state, dict(enumerate(names)))
+                fields["consistency"] = consistency_as_json(summary.tables)
+    summary = with_invocation(summary, search, runs_before, findings_before)
+    fields["untried"] = summary.untried
+    printer = FindingPrinter(out, summary, search, directory, campaign)
+    printer.print_remaining(flows)
     if not interrupt.is_set():
         client_bugs |= _check_clients_after(out, search, results)
-    _print_summary(out, search, outcome, [*remarks, *suggestions])
-    print_consistency(out, tables, untried_lines)
+    _print_summary(out, summary, outcome)
+    print_consistency(out, summary.tables, summary.untried)
     _print_resumption(out, search, directory)
     printer.print_list()
-    summary = _summarize(title, search, outcome.tallies, directory, campaign)
-    summary.consistency = tables
-    changes = list(describe_changes(search, findings_before))
-    summary.notes += [
-        outcome.describe_exit_code(),
-        *changes,
-        *notes,
-        *remarks,
-        *suggestions,
-        *untried_lines,
-        *printer.notes,
-    ]
+    job = _job_summary(title, summary, search, directory, campaign)
+    untried = [*summary.untried, *flows.notes]
+    job.notes += [outcome.describe_exit_code(), *summary.changes, *notes, *summary.remarks, *summary.advice, *untried]
+    remarks = [*outcome.describe_set_aside(), *summary.remarks]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
-        summary.notes.append(f"Check the client{advice}")
+        job.notes.append(f"Check the client{advice}")
         remarks.append(f"Check the client{advice}")
     if failures:
         fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
-        summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
+        job.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
         remarks.append(f"The search ended early, because {describe_failures(failures)}.")
     elif interrupt.is_set():
         remarks.append("The search was interrupted.")
-    page, markdown, levels = write_analysis(
-        search,
-        directory,
-        campaign,
-        summary,
-        [*outcome.describe_set_aside(), *remarks],
-        [*untried_lines, *printer.notes],
-    )
+    summary = replace(summary, remarks=remarks, untried=untried)
+    page, markdown, levels = write_analysis(search, summary, directory, campaign, job)
     print_plain(out, *levels)
-    code = publish_exploration(summary, outcome, directory, first.campaign, fields, markdown)
+    code = publish_exploration(job, outcome, directory, first.campaign, fields, markdown)
     if outcome.verdict == "violation" and not _needs_real_time(search):
         from rashomon.cli.explore_servers import offer_virtual_time  # imports the simulation
 
         offer_virtual_time(out, campaign, only)
-    print_plain(out, "", outcome.describe_exit_code(), *(f"  {line}" for line in changes))
+    print_plain(out, "", outcome.describe_exit_code(), *(f"  {line}" for line in summary.changes))
     if page:
         print_plain(out, f"analysis: {page}")
     return code
@@ -286,58 +262,12 @@ def _describe_start(resumption: Resumption) -> list[str]:
     return notes
 
 
-def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
-    """Yield sentences about this invocation's repetitions of the runs that failed before."""
-    yield from map(describe_recheck, search.state.earlier_findings)
-    verdicts = Counter(
-        "with accepted findings"
-        if run.verdict == "valid" and run.guarantees and run.guarantees.accepted
-        else run.verdict
-        for run in search.state.runs[runs_before:]
-        if run.purpose == "regression"
-    )
-    counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
-    counts += [f"{len(search.repeats.regressions)} not reached"] if search.repeats.regressions else []
-    if counts:
-        yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."
-    has_old_finding = any(run.verdict == "violation" for run in search.state.runs[:runs_before])
-    verdicts.update(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "flow")
-    if has_old_finding and verdicts["valid"] and not verdicts["violation"]:
-        yield (
-            "The earlier findings still count, because none of the system's known files has changed. If you have changed "
-            "the system elsewhere, use --seed to start a new search."
-        )
-
-
-def _describe_doubts(search: Search) -> Iterator[str]:
-    for number, run in search.state.numbered_runs():
-        plan = " The next invocation repeats it alone." if run.due_repeat else ""
-        if anomalies := ", ".join(dict.fromkeys(damage.anomaly for damage in run.doubted)):
-            yield f"Not confirmed: run {number} showed {anomalies} only next to other clusters.{plan} See {run.folder}"
-        elif plan:
-            doubt = (
-                "may have suffered from the load" if run.set_aside == "postponed" else "did not wait for missing data"
-            )
-            yield f"Not confirmed: run {number} {doubt}.{plan} See {run.folder}"
-
-
 def _json_fields(search: Search) -> dict[str, Any]:
     """Return the state for `--json`, which has its own format number, and gives the run of each finding as a campaign."""
     fields = search.state.model_dump(mode="json", exclude={"format"})
     for finding, dumped in zip(search.state.findings, fields["findings"], strict=True):
         dumped["best"]["entry"] = search.subjects[finding.subject].campaign(finding.best.choice)
     return fields
-
-
-def _suggest_promise(search: Search) -> list[str]:
-    """Return the advice to promise less, once, if a system has stale reads that this would allow."""
-    findings = (finding for finding in search.state.findings if finding.guarantee == READS_CURRENT)
-    advice = (
-        suggest_eventual_consistency(search.subjects[finding.subject].case(finding.best.choice), finding.anomalies)
-        for finding in findings
-        if not search.plans[finding.subject].subject.allowances.consistency  # the table names the line then
-    )
-    return list(islice(filter(None, advice), 1))
 
 
 def select_subjects(campaign: Path, entries: Sequence[Entry], only: str | None, is_quiet: bool) -> list[Subject]:
@@ -370,7 +300,7 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.pattern_names), 'fault pattern')}{within}"
-        kinds = Counter("recording" if subject.is_recording(options) else "flow" for options in subject.flow_options)
+        kinds = Counter("recording" if is_recording(subject, options) else "flow" for options in subject.flow_options)
         parts = [counted(total, kind) for kind, total in kinds.items()]
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]
@@ -383,30 +313,9 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
             print_line(out, f"skipped: crash points ({problem})", "dim", "  ")
 
 
-def _describe_untried(search: Search) -> Iterator[str]:
-    """Yield sentences that say what has not been tried on each system."""
-    if minutes := sum(search.races.minutes_left_by_key.values()):
-        yield f"The rest of the recording needs about {counted(minutes, 'minute')}."
-    for number, plan in enumerate(search.plans):
-        pending = [trial for trial in search.targeted_trials() if trial.subject == number]
-        untried_flows = (trial for trial in pending if trial.pattern_key not in search.state.flow_runs)
-        if flows := [trial.words for trial in untried_flows if trial.purpose == "flow" and trial.settled is None]:
-            yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
-        if steps := [trial.words for trial in pending if trial.purpose == "step"]:
-            yield f"Not tried yet on {plan.subject.name}: the messages of a request ({', '.join(steps)})."
-        yield from filter(None, [describe_points(search.points, search.plans, number)])
-        yield from describe_ballast(plan, search.state, number)
-
-
-def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remarks: list[str]) -> None:
-    state = search.state
-    verdicts = verdicts_of(state.runs)
-    found = counted(len(state.distinct_findings()), "distinct finding") if state.findings else "No finding"
-    found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
-    counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
-    total = f"{found} in {counted(state.run_count, 'run')} and {state.seconds / 60:.1f} min"
-    out.print(f"\n{total}: {counts}." if counts else f"\n{total}.")
-    for sentence in (*outcome.describe_set_aside(), *remarks):
+def _print_summary(out: Console, summary: SearchSummary, outcome: CommandOutcome) -> None:
+    out.print(f"\n{summary.total}")
+    for sentence in (*outcome.describe_set_aside(), *summary.remarks, *summary.advice):
         out.print(sentence, markup=False)
     for tally in outcome.tallies:
         if tally.mismatch:
@@ -418,8 +327,7 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remark
 def _print_resumption(out: Console, search: Search, directory: Path) -> None:
     state = search.state
     out.print()
-    has_regressions = not all(finding.is_final for finding in state.findings)
-    if has_regressions or not Search.is_finished(search.subjects, state):
+    if state.real_findings or not Search.is_finished(search.subjects, state):  # it repeats these findings first
         untried = len(search.patterns.untried_patterns())
         rest = f", with {counted(untried, 'untried fault pattern')}," if untried else ""
         print_plain(out, f"The next invocation resumes{rest} from {directory / STATE}")
@@ -427,16 +335,10 @@ def _print_resumption(out: Console, search: Search, directory: Path) -> None:
         out.print("The next invocation starts a new search.")
 
 
-def _finding_section(heading: str, lines: list[str], finding: RealFinding, tally: Tally) -> SummarySection:
-    is_expected = tally.as_expected or tally.expectation.is_met("violation", finding.anomalies)
-    return SummarySection(heading, lines, is_expected, tally.name, is_finding=True)
-
-
-def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: Path, campaign: Path) -> JobSummary:
+def _job_summary(title: str, summary: SearchSummary, search: Search, directory: Path, campaign: Path) -> JobSummary:
     """Return the Markdown summary, which has a row for each system and a section for each finding."""
-    state = search.state
-    summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
-    for tally in tallies:
+    job = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"), consistency=summary.tables)
+    for tally in (system.tally for system in summary.systems.values()):
         cells = (
             tally.name,
             verdict_text(tally),
@@ -444,28 +346,26 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
             f"{tally.counts['valid']:,}",
             ", ".join(tally.anomalies),
         )
-        summary.rows.append(SummaryRow(cells, tally.as_expected))
-        summary.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
-    for number in state.worst_first():
-        finding = state.findings[number]
-        lines = [
-            describe_example(search, finding),
-            *stored_proof(finding.folder, finding.sentence, None if finding.is_final else finding.proof),
-        ]
-        if not finding.is_final:
-            lines.append(finding.reproduction)
-        lines += filter(None, [finding.accept_line])
-        lines.append(f"run again: {repeat_command(search, number, directory, campaign)}")
-        heading = f"Finding {number + 1}: {headline_of(finding)}"
-        summary.sections.append(_finding_section(heading, lines, finding, tallies[finding.subject]))
-    for earlier in (earlier for earlier in state.earlier_findings if earlier.is_pending):
-        finding = earlier.finding
-        lines = [describe_recheck(earlier), *stored_proof(finding.folder, finding.sentence, finding.proof)]
-        lines.append(f"run again: {shlex.join(['rashomon', 'explore', campaign_name(campaign)])}")
-        heading = f"Earlier finding {earlier.number + 1}: {', '.join(finding.anomalies)}"
-        summary.sections.append(_finding_section(heading, lines, finding, tallies[finding.subject]))
-    for number, tally in enumerate(tallies):
-        for entry, damage in grouped(accepted_damage(state, number), lambda item: item.entry).items():
+        job.rows.append(SummaryRow(cells, tally.as_expected))
+        job.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
+
+    def add_finding(finding: FindingSummary, headline: str, origin: str, progress: list[str], command: str) -> None:
+        saved = finding.saved
+        tally = summary.systems[saved.subject].tally
+        is_expected = tally.as_expected or tally.expectation.is_met("violation", saved.anomalies)
+        lines = [origin, *stored_proof(saved.folder, saved.sentence, finding.proof), *progress, f"run again: {command}"]
+        heading = f"{capitalize(finding.label)}: {headline}"
+        job.sections.append(SummarySection(heading, lines, is_expected, tally.name, is_finding=True))
+
+    for number, finding in summary.findings.items():
+        progress = list(filter(None, [finding.reproduction, finding.accept_line]))
+        command = repeat_command(search, number, directory, campaign)
+        add_finding(finding, finding.saved.headline, describe_example(search, finding.saved), progress, command)
+    for earlier in summary.earlier_findings:
+        command = shlex.join(["rashomon", "explore", campaign_name(campaign)])
+        add_finding(earlier, ", ".join(earlier.saved.anomalies), earlier.progress, [], command)
+    for system in summary.systems.values():
+        for entry, damage in grouped(system.accepted, lambda item: item.entry).items():
             lines = summarize_accepted(damage)
-            summary.sections.append(SummarySection(f"Accepted: {entry}", lines, True, tally.name, is_finding=True))
-    return summary
+            job.sections.append(SummarySection(f"Accepted: {entry}", lines, True, system.name, is_finding=True))
+    return job

@@ -8,7 +8,8 @@ The path of a flow:
 
 1. `harness/systems/http/flows.py` parses the flow, and `campaign.py` completes and validates its case. `phases.py` runs
    trials in place of clients. A case without faults searches for races (`races.py`), and a case with faults for
-   half-done requests (`half_done.py`). `rashomon explore` runs both cases (`search_runs.py`).
+   half-done requests (`half_done.py`). `rashomon explore` runs both cases (`search_runs.py`), and saves their findings
+   and their progress (`search_state.py`).
 2. The packet forwarder sees all traffic between services. `harness/clusters/executables/exchanges.py` splits each TCP
    connection into messages and responses, and `harness/clusters/executables/statements.py` says what each message does.
    `harness/engine/traffic.py` assigns a message to a request if it was sent before the response, even by a worker.

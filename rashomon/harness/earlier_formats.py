@@ -12,6 +12,7 @@ their sentences.
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -163,6 +164,11 @@ def _with_facts(finding: dict[str, Any]) -> dict[str, Any]:
     if other_key := _OTHER_KEY_SENTENCE.match(sentence):
         return {"other_key": other_key[1], **finding}
     return finding
+
+
+def current_failovers(statistics: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the `failovers` of the availability checker, or none if they do not name the replica that took over."""
+    return [failover for failover in statistics.get("failovers", ()) if "replica" in failover]
 
 
 def translate_counts(data: Any) -> Any:

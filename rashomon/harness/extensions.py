@@ -9,6 +9,8 @@ interface that stands in the package that calls it:
     WorkloadExtension.phases    engine.phases.Phases                      the execution of a run
     WorkloadExtension.report    report.page.ReportSection                 a section of the report
     WorkloadExtension.search    explore.real.flow_search.FlowSearch       the runs of a search, and their outcomes
+    WorkloadExtension.finding   explore.real.state.SearchFinding          a finding of these runs
+    WorkloadExtension.progress  pydantic.BaseModel                        what a saved search remembers of these runs
     ClusterExtension.rules      campaign.extension_rules.ClusterRules     defaults of a case, and needs of the machine
     ClusterExtension.steps      runs.simulated_steps.SimulatedSteps       the execution and the replay of a run
     ClusterExtension.system     systems.system.System                     the system, if only this kind of cluster runs it
@@ -32,6 +34,8 @@ class WorkloadExtension(NamedTuple):
     phases: str = ""
     report: str = ""
     search: str = ""
+    finding: str = ""
+    progress: str = ""
 
 
 class ClusterExtension(NamedTuple):
@@ -45,6 +49,8 @@ FLOWS_EXTENSION = WorkloadExtension(
     phases="rashomon.flows.phases:FlowPhases",
     report="rashomon.flows.summary:FlowsSection",
     search="rashomon.flows.search_runs:RaceSearch",
+    finding="rashomon.flows.search_state:FlowFinding",
+    progress="rashomon.flows.search_state:FlowState",
 )
 PROTOCOLS_EXTENSION = ClusterExtension(steps="rashomon.simulation.runs.simulated:SimulatedRun")
 PROGRAMS_EXTENSION = ClusterExtension(

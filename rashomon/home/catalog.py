@@ -20,16 +20,15 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
+from rashomon.analysis.summary import SystemSummary, saved_names, summarize_state
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.errors import EXIT_AS_EXPECTED, BadInput
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.resume import STATE
-from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.files import is_locked, read_end, reject_links
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.directory_cache import CachedEntry, DirectoryCache, find_directories
@@ -316,9 +315,9 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
 
 def _read_real(file: Path, path: str) -> ResultEntry:
     state = read_state(file.read_bytes())
-    subjects = sorted({run.subject for run in state.runs})
-    cases = tuple(_real_case(state, subject) for subject in subjects)
-    tables = (table_of_search(state, subject, case.case) for subject, case in zip(subjects, cases, strict=True))
+    name_by_subject = {subject: plain_text(name) for subject, name in saved_names(state).items()}
+    systems = [system for system in summarize_state(state, name_by_subject).systems.values() if system.runs]
+    cases = tuple(map(_real_case, systems))
     verdict = worst(_verdict(case.status) for case in cases) if cases else "unknown"
     return _search_entry(
         path,
@@ -329,24 +328,18 @@ def _read_real(file: Path, path: str) -> ResultEntry:
         state.seconds,
         cluster="real replicas",
         seed=str(state.seed),
-        consistency=tuple(filter(None, tables)),
+        consistency=tuple(system.table for system in systems if system.table),
     )
 
 
-def _real_case(state: SearchState, subject: int) -> ExploredCase:
-    runs = [run for run in state.runs if run.subject == subject]
-    findings = state.findings_of(subject)
-    tally = state.tally(subject)
-    has_failed = tally.verdict == "unknown" and runs[-1].verdict == "failed"
-    valid = f"{tally.counts['valid']} of {tally.runs} runs were valid"
-    sentence = runs[-1].reason if has_failed else valid if tally.verdict == "valid" else tally.reason
+def _real_case(system: SystemSummary) -> ExploredCase:
     return ExploredCase(
-        case=plain_text(split_case(runs[0].case).system),
-        status="failed" if has_failed else tally.verdict,
-        as_expected=tally.as_expected,
-        sentence=first_line(plain_text(findings[0].sentence if findings else sentence)),
-        saved_runs=_directory_names(run.folder for run in runs),
-        anomalies=tuple(map(plain_text, tally.anomalies)),
+        case=system.name,
+        status="failed" if system.has_failed else system.tally.verdict,
+        as_expected=system.tally.as_expected,
+        sentence=first_line(plain_text(system.reason)),
+        saved_runs=_directory_names(run.folder for run in system.runs),
+        anomalies=tuple(map(plain_text, system.tally.anomalies)),
     )
 
 

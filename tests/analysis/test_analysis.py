@@ -31,7 +31,7 @@ from tests.support.search_runs import (  # noqa: F401
     damage,
     no_required_kinds,
 )
-from tests.support.staged_search import MARKUP, SECRETS, StagedSearch
+from tests.support.staged_search import MARKUP, SECRETS, StagedSearch, summary_of
 
 pytestmark = pytest.mark.slow
 
@@ -214,7 +214,9 @@ def test_the_markdown_has_what_an_issue_needs(staged):
 def test_a_page_that_cannot_be_written_costs_only_a_warning(staged, monkeypatch, capsys):
     (staged.directory / "report.html").write_text("outdated")
     monkeypatch.setattr(page_module, "analysis_page", lambda analysis: 1 / 0)
-    written = write_analysis(staged.search, staged.directory, staged.directory, JobSummary("title"), [], [])
+    written = write_analysis(
+        staged.search, summary_of(staged.search), staged.directory, staged.directory, JobSummary("title")
+    )
     assert written.page is None and written.markdown.title == "title"
     assert "cannot write" in capsys.readouterr().err and not (staged.directory / "report.html").exists()
 
@@ -225,7 +227,7 @@ def test_serve_shows_the_stored_page_while_it_is_current(staged):
             return text_of(response.text)
 
     staged.add_crash()
-    write_analysis(staged.search, staged.directory, staged.directory, JobSummary("title"), [], [])
+    write_analysis(staged.search, summary_of(staged.search), staged.directory, staged.directory, JobSummary("title"))
     assert "Store 1.2.3" in served() and "do not send it" not in served()
     staged.add_stale_read()
     assert "Finding 2" in served() and "do not send it" in served()
@@ -253,18 +255,18 @@ def test_the_page_opens_with_the_answer(staged):
 def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(staged):
     staged.add_stale_read()
     (finding,) = staged.analyze().findings
-    assert finding.recurrence.endswith("whether it also occurs without a fault.")
-    finding.saved.reduction.rejected.append("without kill")
-    assert "needs a fault" not in finding.recurrence
+    assert finding.summary.recurrence.endswith("whether it also occurs without a fault.")
+    finding.summary.saved.reduction.rejected.append("without kill")
+    assert "needs a fault" not in staged.analyze().findings[0].summary.recurrence
 
 
 def test_the_recurrence_names_the_run_with_a_timer(staged):
     staged.add_crash()
     (finding,) = staged.analyze().findings
-    assert "timer" not in finding.recurrence
-    finding.saved.points = SuspectedPoints(suspects=[])
-    finding.saved.reduction.stage = "isolation"
-    assert "but not when replicas were killed on a timer" in finding.recurrence
+    assert "timer" not in finding.summary.recurrence
+    finding.summary.saved.points = SuspectedPoints(suspects=[])
+    finding.summary.saved.reduction.stage = "isolation"
+    assert "but not when replicas were killed on a timer" in staged.analyze().findings[0].summary.recurrence
 
 
 def test_the_steps_name_requests_and_explain_skipped_numbers(staged):

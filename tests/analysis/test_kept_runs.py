@@ -15,7 +15,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.report.job_summary import JobSummary
 from tests.support.search_runs import capable_machine  # noqa: F401
-from tests.support.staged_search import SECRETS, StagedSearch
+from tests.support.staged_search import SECRETS, StagedSearch, summary_of
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +33,7 @@ def staged(tmp_path):
 
 def write(search, directory):
     """Write the analysis, and return the Markdown of its findings, without the command that repeats them."""
-    written = write_analysis(search, directory, Path("store.yaml"), JobSummary("title"), [], [])
+    written = write_analysis(search, summary_of(search), directory, Path("store.yaml"), JobSummary("title"))
     assert written.page
     return [
         (section.title, [part for part in section.parts if part.label != "Recurrence"])
@@ -71,7 +71,7 @@ def test_a_finding_from_before_a_change_takes_its_run_along(staged, tmp_path):
     search = next_night(staged, later)
     write(search, later)
     shutil.rmtree(staged.directory)
-    (finding,) = analyze_search(search, later, [], []).findings
+    (finding,) = analyze_search(search, summary_of(search), later).findings
     assert finding.headline.endswith("own copy") and finding.stored.version == "Store 1.2.3 build 7"
     assert "fsync never" in (later / "runs" / run.name / "system/tuning.conf").read_text()
 

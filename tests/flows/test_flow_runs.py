@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
 import yaml
 from click.testing import CliRunner
 
+from rashomon.analysis.analysis import analyze_saved_search
 from rashomon.cli.explore import explore_command
-from rashomon.flows.search_runs import unfinished_recording
+from rashomon.flows.search_runs import step_faults, unfinished_recording
+from rashomon.flows.search_state import FlowOutcome, FlowViolation, UnfinishedFlow
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
 from rashomon.harness.explore.real import runner
-from rashomon.harness.explore.real.resume import new_state
+from rashomon.harness.explore.real.earlier_formats import read_state
+from rashomon.harness.explore.real.resume import STATE, campaign_path, find_resumption, new_state, save_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, UnfinishedFlow
+from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.history.flow_trials import FlowEnd, RecordedFlow, UnfinishedRecording, find_flows
 from rashomon.harness.outcome import Tally, conclude
 from rashomon.harness.run_result import RunResult
+from rashomon.home.catalog import read_exploration
 from tests.support.flow_histories import Payments
 from tests.support.search_runs import subjects_of
 from tests.support.wired import require_networks
@@ -50,7 +55,7 @@ def test_other_machines_are_rejected_because_flows_cannot_use_them(campaign):
 
 def test_messages_are_also_lost_with_one_replica(campaign):
     (subject,) = subjects_of(campaign)
-    assert [name for item in subject.step_faults({"flow": "bills"}) for name in item] == [
+    assert [name for item in step_faults(subject, {"flow": "bills"}) for name in item] == [
         "reset",
         "lose-response",
         "kill",
@@ -61,7 +66,7 @@ def test_messages_are_also_lost_with_one_replica(campaign):
 def test_a_run_that_lacked_time_is_continued_after_the_others(campaign, has_anomaly, verdict):
     search = search_of(campaign)
     first = search.next_trial()
-    search.record(first, RunOutcome("unknown", "late", "run", unfinished_flow=UnfinishedFlow(frozenset(), has_anomaly)))
+    search.record(first, FlowOutcome("unknown", "late", "run", unfinished=UnfinishedFlow(frozenset(), has_anomaly)))
     search.record(search.next_trial(), VALID)
     assert search.outcome().verdict == "unknown"
     rest = search.next_trial()
@@ -71,14 +76,56 @@ def test_a_run_that_lacked_time_is_continued_after_the_others(campaign, has_anom
 
 
 def test_a_resumed_search_runs_its_earlier_flows_last_and_keeps_the_numbers_of_findings(campaign):
-    found = [FlowFinding("wrong state", "Race.", {"pair": ["pay", "pay"], "hold": ""})]
+    found = [FlowViolation("wrong state", "Race.", {"pair": ["pay", "pay"], "hold": ""})]
     search = search_of(campaign)
-    search.record(search.next_trial(), RunOutcome("violation", "Race.", "first", flow_findings=found))
+    search.record(search.next_trial(), FlowOutcome("violation", "Race.", "first", violations=found))
     resumed = search_of(campaign, search.state)
     new, earlier = resumed.targeted_trials()
     assert (new.words, earlier.words) == ("the flow bills with faults", "the flow bills")
-    resumed.record(earlier, RunOutcome("violation", "Race.", "second", flow_findings=found))
+    resumed.record(earlier, FlowOutcome("violation", "Race.", "second", violations=found))
     assert [finding.folder for finding in resumed.state.findings] == ["second"]
+
+
+def search_with_race(campaign):
+    """Return a search whose first run has found a race, and has not finished a recording."""
+    found = [
+        FlowViolation("wrong state", "Race.\nIt was paid twice.", {"pair": ["pay", "pay"], "hold": ""}, 1, ["paid"])
+    ]
+    unfinished = UnfinishedFlow(frozenset(), True, UnfinishedRecording({"pay with itself": "finished"}, 7))
+    search = search_of(campaign)
+    outcome = FlowOutcome("violation", "Race.", "first", ["wrong state"], violations=found, unfinished=unfinished)
+    search.record(search.next_trial(), outcome)
+    return search
+
+
+def test_the_search_neither_repeats_nor_reduces_the_finding_of_a_flow(campaign, tmp_path):
+    search = search_with_race(campaign)
+    assert not [*search.repeats.trials(), *search.repeats.of_worst_finding(), *search.repeats.reductions()]
+    save_state(tmp_path, search.state, search.subjects)
+    saved = yaml.safe_load(campaign_path(tmp_path, 0).read_text())
+    assert (saved["description"], saved["expect"]) == ("Race.", {"violation": ["wrong state"]})
+    assert saved.keys().isdisjoint({"faults", "until_violation", "symptoms"})
+    assert read_state((tmp_path / STATE).read_bytes()) == search.state
+
+
+@pytest.mark.parametrize("format", [2, 3, 4])
+def test_a_search_of_an_earlier_format_resumes_with_its_finding_and_its_progress(campaign, tmp_path, format):
+    search = search_with_race(campaign)
+    saved = search.state.model_dump(mode="json", exclude={"flows": True, "findings": {0: {"kind", "headline"}}})
+    saved["findings"][0] |= {"is_final": True, "runs": 1, "sightings": [], "anchor": None}
+    key = "0 the flow bills"
+    saved |= {"format": format, "flow_runs": [key], "unfinished_recordings": {key: {"pay with itself": "finished"}}}
+    path = tmp_path / "results" / "plan" / "20260101T000000-explore" / STATE
+    path.parent.mkdir(parents=True)
+    path.write_text(json.dumps(saved))
+    assert read_state(path.read_bytes()) == search.state
+    resumption = find_resumption(search.subjects, tmp_path / "results")
+    assert (resumption.directory, resumption.regressions) == (path.parent, [])
+    assert resumption.state.flows == search.state.flows
+    assert [(found.harm, found.damage) for found in resumption.state.findings] == [(1, ["paid"])]
+    assert [case.sentence for case in read_exploration(path, "").cases] == ["Race."]
+    (listed,) = analyze_saved_search(resumption.state, path.parent).findings
+    assert (listed.headline, listed.summary.expected) == ("Race", "")
 
 
 @pytest.mark.slow
@@ -107,9 +154,9 @@ def test_an_unfinished_recording_is_continued_and_keeps_an_unconfirmed_anomaly(c
     for other_doubt in ({"unmet": TEST_SOUND}, {"checks": [replace(doubt, checker="client"), doubt]}):
         assert unfinished_recording([recording, pair], replace(result, **other_doubt)) is None
     unfinished = unfinished_recording([recording, pair], result)
-    search.record(search.next_trial(), RunOutcome("unknown", "late", "run", unfinished_flow=unfinished))
+    search.record(search.next_trial(), FlowOutcome("unknown", "late", "run", unfinished=unfinished))
     search.record(search.next_trial(), VALID)
-    assert list(search.races.minutes_left_by_key.values()) == [7]
+    assert next(search.flows.describe_untried()) == "The rest of the recording needs about 7 minutes."
     assert not Search.is_finished(subjects_of(campaign), search.state)
     resumed = search_of(campaign, search.state.model_copy(deep=True))
     assert resumed.next_trial().progress_by_pair == search.next_trial().progress_by_pair == rest.progress_by_pair

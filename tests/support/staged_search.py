@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 from rashomon.analysis.analysis import Analysis, analyze_search
+from rashomon.analysis.invocation import with_invocation
+from rashomon.analysis.summary import SearchSummary, summarize_state
 from rashomon.harness.explore.real.resume import new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import make_subjects
@@ -40,6 +43,12 @@ http:
 }
 _ERROR = f"ValueError: {MARKUP} {' '.join(SECRETS)}"
 _TRACE = f'Traceback (most recent call last):\n  File "store.py", line 9, in load\n{_ERROR}\n'
+
+
+def summary_of(search: Search) -> SearchSummary:
+    """Return the summary of a search, without the remarks of an invocation."""
+    summary = summarize_state(search.state, {number: subject.name for number, subject in enumerate(search.subjects)})
+    return replace(with_invocation(summary, search, 0, 0), remarks=(), untried=())
 
 
 class StagedSearch:
@@ -91,7 +100,7 @@ class StagedSearch:
         self._record(0, violation(*result.guarantees.damage, folder=str(result.directory)))
 
     def analyze(self) -> Analysis:
-        return analyze_search(self.search, self.directory, [], [])
+        return analyze_search(self.search, summary_of(self.search), self.directory)
 
     def _write_run(self, violation: bool) -> Path:
         kill = Fault(1, "kill", "n1", ["n1"], SECOND // 2, SECOND)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.analysis.summary import SearchSummary
 from rashomon.cli.output.echo import warn
 from rashomon.cli.output.real_findings import repeat_command
 from rashomon.harness.errors import BadInput
@@ -24,7 +25,7 @@ class WrittenAnalysis(NamedTuple):
 
 
 def write_analysis(
-    search: Search, directory: Path, campaign: Path, summary: JobSummary, remarks: Sequence[str], untried: Sequence[str]
+    search: Search, summary: SearchSummary, directory: Path, campaign: Path, job: JobSummary
 ) -> WrittenAnalysis:
     """Write `report.html`, keep the findings' runs, and return the content of `summary.md`. A failure causes only a warning."""
     # These imports are slow, and only the end of a search needs them.
@@ -36,21 +37,21 @@ def write_analysis(
 
     path = directory / ANALYSIS_FILE
     try:
-        analysis = analyze_search(search, directory, remarks, untried)
+        analysis = analyze_search(search, summary, directory)
         try:
             keep_runs(analysis)
         except (OSError, BadInput) as error:
             warn(f"cannot copy the runs of the findings into {directory} ({error})")
-        commands = {index: repeat_command(search, index, directory, campaign) for index in search.state.worst_first()}
-        summary = issue_text(analysis, summary, commands)
+        commands = {index: repeat_command(search, index, directory, campaign) for index in summary.findings}
+        job = issue_text(analysis, job, commands)
         levels = [
             f"{system.setup.name}: {sentence}" if analysis.systems[1:] else sentence
             for system in analysis.systems
             for sentence in level_sentences(system.levels)
         ]
-        return WrittenAnalysis(write_atomically(path, analysis_page(analysis)), summary, levels)
+        return WrittenAnalysis(write_atomically(path, analysis_page(analysis)), job, levels)
     except Exception as error:  # the search's verdict must not depend on its page
         with suppress(OSError):
             path.unlink()  # an earlier invocation's page would be mistaken for the current one
         warn(f"cannot write {path} ({type(error).__name__}: {error})")
-        return WrittenAnalysis(None, summary)
+        return WrittenAnalysis(None, job)

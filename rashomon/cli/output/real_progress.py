@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-from pathlib import Path
 from typing import NamedTuple
 
 from rich.console import Console
@@ -12,19 +10,19 @@ from rich.markup import escape
 from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, print_line, print_plain
+from rashomon.flows.search_state import FlowOutcome
 from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
-from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.harness.explore.real.earlier_formats import result_of
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request
-from rashomon.harness.report.run_directory import read_results, read_run_directory
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted
 
@@ -34,15 +32,6 @@ class FindingTitle(NamedTuple):
 
     anomalies: frozenset[str]
     cause_kind: str
-
-
-def result_of(finding: RealFinding) -> RunResult:
-    directory = Path(finding.folder)
-    result = read_results(directory, [])
-    if not all(found.diagnosis for found in result.findings):  # the run is of an earlier version
-        with suppress(BadInput):
-            return read_run_directory(directory).results
-    return result
 
 
 def title_of(finding: RealFinding, result: RunResult) -> FindingTitle:
@@ -75,7 +64,8 @@ def print_outcome(
 ) -> None:
     """Print the verdict of the latest run and its findings. Keep the latest title of each finding in `printed`."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
+    has_flow_findings = bool(FlowOutcome.of(outcome).violations)  # `FlowPrinter` prints them with their run
+    if has_flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     elif not (outcome.was_announced and outcome.verdict == "violation" and LOSSES.isdisjoint(outcome.anomalies)):
         # An announcement precedes the final reads, so it cannot have reported a loss.
@@ -96,7 +86,7 @@ def print_outcome(
     for sentence in summarize_accepted(outcome.guarantees.accepted if outcome.guarantees else ()):
         print_line(out, sentence)
     print_line(out, outcome.missed_chance, "yellow")
-    if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
+    if outcome.verdict != "valid" and not (trial.examines_finding or has_flow_findings):
         print_plain(out, f"    run: {outcome.folder}")
 
 
@@ -105,7 +95,7 @@ def _print_findings_of_run(
 ) -> None:
     has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
     for number in state.runs[-1].findings:
-        finding = state.findings[number]
+        finding = state.real_findings[number]
         result = result_of(finding)
         title = title_of(finding, result)
         is_new = number not in printed

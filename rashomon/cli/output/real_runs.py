@@ -10,22 +10,24 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.analysis.consistency import describe_allowances
+from rashomon.analysis.coverage import describe_kinds, describe_left_out
 from rashomon.cli.case import RunProgress
-from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
-from rashomon.cli.output.real_findings import FindingPrinter, describe_trial
+from rashomon.cli.output.flow_findings import FlowPrinter
+from rashomon.cli.output.real_findings import describe_trial
 from rashomon.cli.output.real_progress import (
     print_estimate,
     print_outcome,
-    result_of,
     title_of,
 )
 from rashomon.cli.output.terminal import LiveDisplay, print_finding, print_indented, print_line
+from rashomon.flows.search_state import FlowOutcome
 from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.allowances import describe_allowances
+from rashomon.harness.explore.real.earlier_formats import result_of
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -42,15 +44,15 @@ class _WatchedProgress(RunProgress):
 class SearchPrinter:
     """The `SearchDisplay` of a terminal."""
 
-    def __init__(self, out: Console, search: Search, findings: FindingPrinter, interrupt: threading.Event) -> None:
+    def __init__(self, out: Console, search: Search, flows: FlowPrinter, interrupt: threading.Event) -> None:
         self.out = out
         self.search = search
-        self.announced_findings = findings.early.sentence_by_key
-        self._findings = findings
+        self.announced_findings = flows.early.sentence_by_key
+        self._flows = flows
         self._interrupt = interrupt
         self._has_printed_finding = False
         self._diagnosis_by_number = {
-            number: title_of(finding, result_of(finding)) for number, finding in enumerate(search.state.findings)
+            number: title_of(finding, result_of(finding)) for number, finding in search.state.real_findings.items()
         }
 
     def notice(self, text: str) -> None:
@@ -80,7 +82,7 @@ class SearchPrinter:
             watched = _WatchedProgress(out, seconds, self._interrupt)
             watched.violation = on_violation
             return watched
-        return RunProgress(out, seconds, self._interrupt, announce=partial(self._findings.announce, trial.subject))
+        return RunProgress(out, seconds, self._interrupt, announce=partial(self._flows.announce, trial.subject))
 
     def running(self, trials: Collection[Trial]) -> LiveDisplay:
         def view() -> Text:
@@ -123,9 +125,10 @@ class SearchPrinter:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
         if contradiction := self.search.state.runs[-1].contradiction:
             print_indented(self.out, f"    {contradiction}", "    ")
+        flow_outcome = FlowOutcome.of(outcome)
         if trial.purpose == "flow":
-            self._findings.finish_flow(trial, outcome)
-        self._has_printed_finding = bool(outcome.flow_findings)
+            self._flows.finish_run(trial, flow_outcome)
+        self._has_printed_finding = bool(flow_outcome.violations)
         plan = self.search.plans[trial.subject]
         for sentence in describe_allowances(plan.subject.allowances):
             if sentence not in describe_allowances(earlier_plan.subject.allowances):

@@ -8,7 +8,7 @@ from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.report.job_summary import JobSummary
 from tests.support.browser import BROWSERS, Browser, find_browser
 from tests.support.search_runs import capable_machine  # noqa: F401
-from tests.support.staged_search import MARKUP, SECRETS, StagedSearch
+from tests.support.staged_search import MARKUP, SECRETS, StagedSearch, summary_of
 
 EXECUTABLE = find_browser()
 
@@ -23,7 +23,7 @@ def test_the_moved_file_loads_nothing_shows_markup_as_text_and_has_no_secret(tmp
     staged = StagedSearch(project)
     staged.add_stale_read()
     staged.add_crash()
-    page, *_ = write_analysis(staged.search, staged.directory, project, JobSummary("title"), [], [])
+    page, *_ = write_analysis(staged.search, summary_of(staged.search), staged.directory, project, JobSummary("title"))
     links_to_runs = "document.querySelectorAll('a[href^=\"..\"]').length"
     with Browser(EXECUTABLE, tmp_path / "browser") as browser:
         browser.open(page)

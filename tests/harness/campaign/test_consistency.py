@@ -7,6 +7,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.analysis.consistency import describe_allowances
 from rashomon.faults.traits import LossEvent
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
@@ -15,7 +16,6 @@ from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.diagnosis.acceptance.entries import are_accepted, narrowest_entries
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.allowances import describe_allowances
 from rashomon.harness.explore.real.choice import Allowances
 from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.systems.by_name import make_system

@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rashomon.cli.explore_real import _summarize
-from rashomon.cli.output.real_progress import describe_finding, result_of
+from rashomon.cli.explore_real import _job_summary
+from rashomon.cli.output.real_progress import describe_finding
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
@@ -23,6 +23,7 @@ from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_
 from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.guarantees import find_damage
+from rashomon.harness.explore.real.earlier_formats import result_of
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report import make_report
@@ -35,7 +36,7 @@ from rashomon.harness.runs.run import NoProgress, run
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster
 from tests.support.specs import spec_of
 from tests.support.sql_histories import checked, lost_update
-from tests.support.staged_search import StagedSearch
+from tests.support.staged_search import StagedSearch, summary_of
 
 PARTITIONS = [{"partition": {"every_seconds": 3, "first_seconds": 1, "for_seconds": 2}}]
 CASES = {
@@ -184,7 +185,7 @@ def test_failed_starts_and_values_of_other_keys_do_not_depend_on_a_sentence(tmp_
 def junit_lines(staged):
     """Return the lines that the JUnit file of a search has for its first finding."""
     search = staged.search
-    return _summarize("title", search, [search.state.tally(0)], staged.directory, staged.directory).sections[0].lines
+    return _job_summary("title", summary_of(search), search, staged.directory, staged.directory).sections[0].lines
 
 
 def test_the_junit_file_of_a_search_names_the_seed_of_its_proof(tmp_path):

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.analysis.consistency import table_of_search
 from rashomon.harness.checkers.diagnosis import Diagnosis
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER, TRANSACTIONS_ISOLATED, guarantee_of
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -12,7 +13,6 @@ from rashomon.harness.diagnosis.consistency import TableBuilder
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.allowances import combine_allowances, needed_allowances
 from rashomon.harness.explore.real.choice import Allowances
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import fit_choice, new_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.cli.explore_real import _describe_doubts
+from rashomon.analysis.consistency import table_of_search
+from rashomon.analysis.invocation import _describe_doubts
 from rashomon.harness.explore.real.confirmations import ATTEMPTS, Confirmations
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import after_announcement
 from rashomon.harness.explore.real.search import Search

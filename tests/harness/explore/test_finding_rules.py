@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.flows.search_state import FlowFinding
 from rashomon.harness.checkers.guarantees import TRANSACTIONS_ISOLATED
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
@@ -19,7 +20,7 @@ from rashomon.harness.explore.real.findings import (
     sighting_in,
     use_as_example,
 )
-from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, SuspectedPoints, Version
+from rashomon.harness.explore.real.state import EarlierFinding, Run, SearchState, SuspectedPoints, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import TriedStep
 from tests.support.search_runs import (
@@ -183,7 +184,7 @@ def test_two_systems_never_share_a_finding():
 
 def test_nothing_joins_the_finding_of_a_flow():
     best = Version(choice=PARTITIONED)
-    flow = RealFinding(subject=0, anomalies=["lost write"], sentence="", folder="", best=best, is_final=True)
+    flow = FlowFinding(subject=0, anomalies=["lost write"], sentence="", folder="", best=best)
     state = SearchState(fingerprint="", seed=1, findings=[flow])
     assert record(state, violation(LOSS)) == [1]
 

@@ -6,11 +6,10 @@ import random
 
 import pytest
 
+from rashomon.analysis.consistency import accepted_damage, table_of_search
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.guarantees import READS_CURRENT, WRITES_KEPT
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
-from rashomon.harness.explore.real.accepted import accepted_damage
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.folding import RECENT_RUNS, fold_runs

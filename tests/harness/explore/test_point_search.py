@@ -8,7 +8,7 @@ from functools import cache
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.cli.output.real_coverage import describe_points
+from rashomon.analysis.coverage import describe_points
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS

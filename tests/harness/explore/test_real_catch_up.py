@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.analysis.consistency import table_of_search
 from rashomon.harness.diagnosis.fault_kinds import RESTART, planned_kinds
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES, WRITES, Counts
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees

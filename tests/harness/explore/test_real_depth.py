@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import TypeAdapter
 
-from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out
+from rashomon.analysis.coverage import describe_changed_values, describe_left_out
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.outcomes import is_overwhelmed
 from rashomon.harness.explore.real.resume import fit_choice

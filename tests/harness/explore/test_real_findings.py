@@ -10,10 +10,10 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.analysis.consistency import table_of_search
 from rashomon.cli.output.real_progress import print_outcome
 from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.engine.phase_inputs import KnownDamage
-from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import Damage, RunGuarantees

@@ -11,7 +11,7 @@ from itertools import product
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.cli.output.real_coverage import describe_recheck
+from rashomon.analysis.coverage import describe_recheck
 from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
 from rashomon.harness.crash_points import ANY, HeldCall
 from rashomon.harness.diagnosis.held_rules import DECIDED

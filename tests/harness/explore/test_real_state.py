@@ -8,6 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.cli.output.real_progress import describe_finding
+from rashomon.flows.search_state import FlowFinding
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER, RESULTS_CORRECT, WRITES_KEPT
 from rashomon.harness.crash_points import HeldCall
@@ -31,9 +32,9 @@ CHOICE = choice_of(seed=10)
 CRASH = HeldCall("n1", "write a after sync", "write a", "sync a")
 
 
-def finding(*anomalies, choice=CHOICE, tried=0, showed=(), **fields):
+def finding(*anomalies, choice=CHOICE, tried=0, showed=(), kind=RealFinding, **fields):
     best = Version(choice=choice, tried=tried, showed=list(showed))
-    return RealFinding(**{"subject": 0, "sentence": "", "folder": "", **fields}, anomalies=list(anomalies), best=best)
+    return kind(**{"subject": 0, "sentence": "", "folder": "", **fields}, anomalies=list(anomalies), best=best)
 
 
 def run(verdict, reason="", **fields):
@@ -134,20 +135,19 @@ def test_a_finding_is_reduced_after_its_repetitions_and_its_last_smaller_version
     findings = [
         finding(tried=3),
         finding(tried=4),
-        finding(is_final=True),
         finding(tried=4, reduction=Reduction(smaller=Version(choice=CHOICE))),
     ]
-    assert [item.is_repeated for item in findings] == [False, True, True, True]
-    assert [item.is_reduced for item in findings] == [False, True, True, False]
+    assert [item.is_repeated for item in findings] == [False, True, True]
+    assert [item.is_reduced for item in findings] == [False, True, False]
 
 
 def test_the_worst_finding_comes_first():
     findings = [
-        finding(harm=1, is_final=True, damage=["total"]),
-        finding(harm=1, is_final=True, damage=["total", "stock"]),
+        finding(harm=1, kind=FlowFinding, damage=["total"]),
+        finding(harm=1, kind=FlowFinding, damage=["total", "stock"]),
         finding("stale read"),
         finding("resurrected key"),
-        finding("stale read", is_final=True),
+        finding("stale read", kind=FlowFinding),
         finding("lost write"),
     ]
     assert state_with(findings=findings).worst_first() == [4, 5, 3, 2, 1, 0]
@@ -187,7 +187,7 @@ def test_a_tally_has_the_runs_findings_and_expectation_of_its_system():
         ({}, {}, "run 3: worst"),
         ({"isolation": SuspectedStep()}, {}, "run 3: worst"),
         ({"isolation": SuspectedStep(is_confirmed=True)}, {}, "run 2: mild"),
-        ({}, {"is_final": True}, "run 1: first"),
+        ({}, {"kind": FlowFinding}, "run 1: first"),
     ],
 )
 def test_the_reason_of_a_tally_names_a_confirmed_cause_or_else_the_worst_finding(mild, worst, reason):

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.flows.search_state import UnfinishedFlow
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
@@ -19,7 +20,7 @@ from rashomon.harness.explore.real.outcomes import (
     discount_own_clients,
     outcome_of,
 )
-from rashomon.harness.explore.real.trials import RunOutcome, Trial, UnfinishedFlow
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, UnfinishedRecording, flow_event
 from rashomon.harness.history.operations import OperationCounts
@@ -220,15 +221,15 @@ def test_a_violation_with_steps_is_attributed_to_a_step(outcome_after):
 def test_the_notes_of_a_flow_limit_only_a_valid_verdict(outcome_after, verdict, limits):
     check = CheckResult("flows", verdict, "", statistics={"note": "a note", "unfinished": "time was up"})
     outcome = outcome_after(purpose="flow", verdict=verdict, checks=[check])
-    assert (outcome.notes, outcome.limits, outcome.unfinished_flow) == (["a note"], limits, None)
+    assert (outcome.notes, outcome.limits, outcome.unfinished) == (["a note"], limits, None)
 
 
 @pytest.mark.parametrize("recording", [None, UnfinishedRecording({"pay": "begun"}, 3)])
 def test_a_flow_whose_time_was_up_keeps_its_findings_and_its_progress(outcome_after, recording):
     parts = [FlowPlan("order", "p", (), {}), FlowEnd("order", is_cut_short=True, unfinished=recording)]
     outcome = outcome_after(purpose="flow", events=map(flow_event, parts), **found(LOSS))
-    assert [finding.sentence for finding in outcome.flow_findings] == [LOSS.sentence]
-    assert outcome.unfinished_flow == UnfinishedFlow(frozenset(), recording is not None, recording)
+    assert [finding.sentence for finding in outcome.violations] == [LOSS.sentence]
+    assert outcome.unfinished == UnfinishedFlow(frozenset(), recording is not None, recording)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.cli.output.real_coverage import describe_ballast
+from rashomon.analysis.coverage import describe_ballast
 from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import Damage, RunGuarantees
 from tests.harness.explore.test_real_search import (  # noqa: F401

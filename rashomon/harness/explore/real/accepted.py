@@ -10,7 +10,6 @@ import os
 from pathlib import Path
 
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY, UNACKNOWLEDGED_WRITE_LOST
-from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.guarantees import (
     DELETES_KEPT,
     READS_CURRENT,
@@ -27,12 +26,11 @@ from rashomon.harness.diagnosis.acceptance.entries import (
     describe_accepted,
     narrowest_entries,
 )
-from rashomon.harness.diagnosis.symptoms import symptom_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import Damage
-from rashomon.harness.spec.accept import Symptom, accept_line
+from rashomon.harness.spec.accept import accept_line
 
 _ANOMALY_BY_GUARANTEE = {
     WRITES_KEPT: LOST_WRITE,
@@ -41,11 +39,6 @@ _ANOMALY_BY_GUARANTEE = {
     READS_CURRENT: "stale read",
     REPLICAS_RECOVER: CRASHED,
 }
-
-
-def accepted_damage(state: SearchState, subject: int) -> list[AcceptedDamage]:
-    runs = (run for run in state.runs if run.subject == subject)
-    return [damage for run in runs if run.guarantees for damage in run.guarantees.accepted]
 
 
 def note_accepted(state: SearchState, trial: Trial, outcome: RunOutcome) -> None:
@@ -74,16 +67,12 @@ def _kind_of(finding: RealFinding) -> tuple[object, ...]:
 
 def is_accepted(finding: RealFinding, subject: Subject) -> bool:
     entries = subject.cases[0].accept
-    covering = [covering_entry(entries, symptom) for symptom in symptoms_of(finding)]
+    covering = [covering_entry(entries, symptom) for symptom in finding.symptoms]
     return are_accepted(entries, finding.behaviors) or (bool(covering) and all(covering))
 
 
-def symptoms_of(finding: RealFinding) -> list[Symptom]:
-    return [symptom_of(damage, damage.cause, finding.best.choice.workload) for damage in finding.sightings]
-
-
 def accept_advice(finding: RealFinding, subject: Subject, file: Path) -> str:
-    """Return the narrowest line that accepts a finding, whose campaign is in `file`. Empty for a flow, which has its own."""
+    """Return the narrowest line that accepts a finding, whose campaign is in `file`."""
     if (line := narrowest_entries(finding.behaviors)) or not finding.sightings:
         return line
     description = None if subject.is_builtin else subject.description_file

@@ -18,9 +18,7 @@ from rashomon.harness.checkers.causal import Causal
 from rashomon.harness.checkers.guarantees import (
     READS_CURRENT,
     REPLICAS_RECOVER,
-    TRANSACTIONS_ISOLATED,
     UPDATES_OF_STALE_VALUES,
-    WRITES_KEPT,
     guarantee_of,
 )
 from rashomon.harness.checkers.isolation.models import MODEL_OF, MODELS
@@ -35,7 +33,6 @@ from rashomon.harness.history.sql_levels import level_on_standby
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import EVENTUAL
-from rashomon.harness.text import join_names
 
 
 def needed_allowances(case: RunSpec, result: RunResult) -> Allowances:
@@ -91,26 +88,3 @@ def combine_allowances(subject: Subject, known: Allowances, needed: Allowances) 
     choices = [weaker.new_choice(name, options[0], 1) for name, options in weaker.workloads.items()]
     chooses_checks = subject.entry.get("checks", {}).keys() & {"checkers", "options"}
     return known if chooses_checks or not choices or any(map(weaker.why_impossible, choices)) else weaker.allowances
-
-
-def weakened_guarantees(allowances: Allowances) -> list[str]:
-    return [*([WRITES_KEPT] if allowances.consistency else ()), *([TRANSACTIONS_ISOLATED] if allowances.levels else ())]
-
-
-def describe_allowances(allowances: Allowances) -> Iterator[str]:
-    """Yield sentences that say against what the later runs are checked, with the line that would declare it."""
-    lines = [f"consistency: {allowances.consistency}"] if allowances.consistency else []
-    if allowances.levels:
-        lines.append(f"levels: {{{', '.join(map(': '.join, sorted(allowances.levels.items())))}}}")
-    for line in lines:
-        yield (
-            f"A promise was broken without a fault, so later runs are checked against `{line}`. If the system is designed "
-            "that way, put that into its description or the campaign."
-        )
-    if files := join_names(allowances.synced_files):
-        yield f"An accepted failed start has occurred, so later power losses spare {files}."
-    if allowances.synced_setup:
-        yield (
-            "A power loss has damaged a file from before the first request, so later runs count such files as written back "
-            "(`synced_setup: true`)."
-        )

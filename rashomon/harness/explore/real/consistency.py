@@ -1,11 +1,7 @@
-"""Builds the consistency report of a search on real replicas from its saved state."""
+"""Decides which kinds of fault a search can use and has to use. They are the columns of its consistency report."""
 
 from __future__ import annotations
 
-from dataclasses import replace
-from pathlib import PurePath
-
-from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.diagnosis.fault_kinds import (
     NO_FAULT,
     RESTART,
@@ -14,11 +10,9 @@ from rashomon.harness.diagnosis.fault_kinds import (
     kind_of_fault,
     planned_kinds,
 )
-from rashomon.harness.explore.real.allowances import describe_allowances, weakened_guarantees
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.state import Learned, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.workloads import WORKLOADS
 
@@ -64,23 +58,3 @@ def excluded_kinds(plan: Plan) -> dict[str, str]:
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         reasons |= dict.fromkeys(plan.kinds_of(pattern), f"The search has skipped such faults: {reason}.")
     return {kind: reason for kind, reason in reasons.items() if kind not in planned} | failing_kinds(plan.subject)
-
-
-def table_of_search(state: SearchState, subject: int, system: str) -> ConsistencyTable | None:
-    """Return the table of one system, or None if none of its runs has a workload that the table describes."""
-    builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())), state.excluded_kinds.get(subject, {}))
-    allowances = state.learned.get(subject, Learned()).allowances
-    builder.weakened = weakened_guarantees(allowances)
-    for run in (run for run in state.runs if run.subject == subject):
-        builder.add_tests(run.verdict, run.guarantees, PurePath(run.folder).name if run.count == 1 else "", run.count)
-        for damage in run.doubted:
-            builder.add_doubt(damage)
-    for number, finding in state.distinct_findings().items():
-        for sighting in finding.sightings if finding.subject == subject else ():
-            builder.add_finding(f"finding {number + 1}", sighting, PurePath(finding.folder).name)
-    for earlier in state.earlier_findings:
-        finding = earlier.finding
-        for sighting in finding.sightings if earlier.is_pending and finding.subject == subject else ():
-            builder.add_finding(f"earlier finding {earlier.number + 1}", sighting, PurePath(finding.folder).name)
-    table = builder.build(state.tally(subject))
-    return table and replace(table, advice=(*describe_allowances(allowances), *table.advice))

@@ -1,5 +1,6 @@
-"""Reads saved searches, and translates formats 1 to 3.
+"""Reads saved searches, and translates formats 1 to 4.
 
+Format 4 had one record for the findings of flows and all others, and kept the progress of flows among the other keys.
 Format 3 had a record for each run, and no totals. It also had the log lines and file changes that could trigger a fault.
 Format 2 stored the counts of runs as format 1 of `results.json` did.
 Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
@@ -19,8 +20,10 @@ from typing import Any
 from pydantic_core import from_json, to_json
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.earlier_formats import translate_counts
+from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.findings import planned_damage, settled_sightings
 from rashomon.harness.explore.real.plan import Plan
@@ -33,7 +36,8 @@ from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.run_directory import read_run_directory
+from rashomon.harness.report.run_directory import read_results, read_run_directory
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.sources import files_of_system, short_name
 from rashomon.harness.spec.run import RunSpec
@@ -53,18 +57,20 @@ def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: st
     Only a search that may be resumed needs the current `subjects` and their `fingerprint`.
     """
     saved = from_json(content)
-    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2, 3):
+    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2, 3, 4):
         return SearchState.model_validate_json(content)
     try:
+        if saved.get("format") == 4:
+            return _from_format_4(saved)
         if saved.get("format") == 3:
             return _from_format_3(saved)
         saved = translate_counts(saved)
         if saved.get("format") == 2:
             return _from_format_3(saved)
         state = _translate(saved)
-        for finding, old in zip(state.findings, saved.get("findings", []), strict=True):
+        for number, finding in state.real_findings.items():
             if subjects and finding.isolation is None and finding.best.choice.has_steps:
-                _forget_guess(state, finding, old.get("step_run", ""), subjects)
+                _forget_guess(state, finding, saved["findings"][number].get("step_run", ""), subjects)
     except (AttributeError, LookupError, TypeError) as error:
         raise ValueError("the saved search has an unexpected structure") from error
     if subjects and state.fingerprint == _fingerprint_by_path(subjects):
@@ -81,10 +87,23 @@ def _translate(saved: dict[str, Any]) -> SearchState:
 
 
 def _from_format_3(saved: dict[str, Any]) -> SearchState:
-    state = SearchState.model_validate_json(to_json({**saved, "format": 4}))
+    state = _from_format_4(saved)
     for event in saved.get("moments", []):
         state.learned.setdefault(int(event["subject"]), Learned()).changes_files |= "file" in event["trigger"]
     return state
+
+
+def _from_format_4(saved: dict[str, Any]) -> SearchState:
+    for finding in saved.get("findings", []):
+        if finding.get("is_final"):
+            finding |= {"kind": "flow", "headline": first_line(finding["sentence"])}
+    flows = {
+        "decided_runs": saved.get("flow_runs", []),
+        "unfinished_recordings": saved.get("unfinished_recordings", {}),
+    }
+    return SearchState.model_validate_json(
+        to_json({**saved, "format": 5, "flows": flows if any(flows.values()) else None})
+    )
 
 
 def _choice_of(entry: Entry) -> dict[str, Any]:
@@ -163,6 +182,16 @@ def has_guessed_program_changed(name: str, digest: str, here: Path, results: Pat
     return bool(digests) and digest not in digests
 
 
+def result_of(finding: RealFinding) -> RunResult:
+    """Return the result of a finding's run. If the version that executed the run did not diagnose it, that is done now."""
+    directory = Path(finding.folder)
+    result = read_results(directory, [])
+    if not all(found.diagnosis for found in result.findings):
+        with suppress(BadInput):
+            return read_run_directory(directory).results
+    return result
+
+
 def add_takeovers(finding: RealFinding, case: RunSpec) -> None:
     """Count the takeovers in the stored run of a finding, if the version that saved the finding did not count them."""
     with suppress(Exception):  # the files of a run may contain anything
@@ -175,12 +204,12 @@ def add_takeovers(finding: RealFinding, case: RunSpec) -> None:
 
 def add_missing_damage(state: SearchState) -> None:
     """Add the damage and the sightings of findings that were saved without them. Their runs must have passed `fit_choice`."""
-    for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
-        if not (finding.sightings or finding.is_final):
+    for finding in (*state.real_findings.values(), *(earlier.finding for earlier in state.earlier_findings)):
+        if not finding.sightings:
             finding.sightings = planned_damage(finding.best.choice, finding.anomalies)
             if finding.guarantee == READS_CURRENT:  # it ended its pattern, which may still reveal a loss
                 state.shapes_with_findings.clear()
-    for number, finding in enumerate(state.findings):
-        if finding.anchor is None and not finding.is_final and (settled := settled_sightings(finding, number)):
+    for number, finding in state.real_findings.items():
+        if finding.anchor is None and (settled := settled_sightings(finding, number)):
             finding.anchor = len(state.sightings)
             state.sightings += settled

@@ -60,7 +60,7 @@ def planned_damage(choice: RunChoice, anomalies: Sequence[str]) -> list[Damage]:
 
 def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
     """Return what a run need not spend its time on. It waits in full under faults that no confirmed loss explains."""
-    findings = [finding for finding in state.findings if finding.subject == trial.subject]
+    findings = [finding for finding in state.real_findings.values() if finding.subject == trial.subject]
     (planned,) = planned_damage(trial.choice, [""])
     settles_doubt = trial.confirms is not None and bool(state.runs[trial.confirms].doubted)
     needs_verdict = settles_doubt or trial.purpose in ("confirmation", "control", "isolation")
@@ -72,7 +72,8 @@ def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
         if _is_examined(state, trial, finding) or _acts_alike(finding, trial, planned)
     }
     has_loss = any(anomaly in LOSSES or guarantee_of(anomaly) == DELETES_KEPT for anomaly in awaited)
-    return KnownDamage(bool(findings), has_loss, REPLICA_BEHIND in awaited)
+    has_finding = any(finding.subject == trial.subject for finding in state.findings)
+    return KnownDamage(has_finding, has_loss, REPLICA_BEHIND in awaited)
 
 
 def _is_examined(state: SearchState, trial: Trial, finding: RealFinding) -> bool:
@@ -172,7 +173,7 @@ def _new_sighting(state: SearchState, trial: Trial, outcome: RunOutcome, damage:
 
 def _key_in_repetition(state: SearchState, trial: Trial, damage: Damage, own: SightingKey) -> SightingKey:
     """Return the key of the examined finding if the damage may be the same. The run can add a cause, or rule out faults."""
-    finding = state.findings[trial.number]
+    finding = state.real_findings[trial.number]
     known = _anchor_of(state, finding).key
     if _is_same_loss(finding, trial, damage):
         return known
@@ -196,10 +197,10 @@ def _update_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> d
     members_by_number: dict[int, Sightings] = {}
     for indexes in sorted(groups):
         members = [state.sightings[index] for index in indexes]
-        numbers = [number for number, finding in enumerate(state.findings) if finding.anchor in indexes]
+        numbers = [number for number, finding in state.real_findings.items() if finding.anchor in indexes]
         confirmed = [index for index in indexes if state.sightings[index].damage.is_confirmed]
         number = _merge(state, numbers) if numbers else _add_finding(state, confirmed[0], trial)
-        finding = state.findings[number]
+        finding = state.real_findings[number]
         _summarize(finding, members)
         if not numbers:
             _show_example(state, finding, outcome)
@@ -213,13 +214,13 @@ def _merge(state: SearchState, numbers: Sequence[int]) -> int:
     """Return the finding that continues for a group: the one with the worst example, and then with the most progress."""
 
     def order(number: int) -> tuple[tuple[int, bool], bool, int, int]:
-        finding = state.findings[number]
+        finding = state.real_findings[number]
         rank = rank_of(_anchor_of(state, finding).damage)
         return rank, finding.merged_into is not None, -len(finding.changes), -len(finding.best.showed)
 
     kept = min(numbers, key=order)
     for number in numbers:
-        state.findings[number].merged_into = None if number == kept else kept
+        state.real_findings[number].merged_into = None if number == kept else kept
     return kept
 
 
@@ -296,7 +297,11 @@ def _show_example(state: SearchState, finding: RealFinding, latest: RunOutcome) 
 def _note_recurrence(state: SearchState, trial: Trial, sighting: DamageSighting, number: int) -> None:
     """Mark the one earlier finding that a sighting would join. Without a cause, the sighting has that of its finding."""
     recurred = [earlier for earlier in state.earlier_findings if earlier.recurred_as == number]
-    causes = [sighting.damage.cause, state.findings[number].cause, *(earlier.finding.cause for earlier in recurred)]
+    causes = [
+        sighting.damage.cause,
+        state.real_findings[number].cause,
+        *(earlier.finding.cause for earlier in recurred),
+    ]
     damage = replace(sighting.damage, cause=next(filter(None, causes), ""))
     explained = sighting.model_copy(update={"key": key_of(trial.subject, trial.choice, damage), "damage": damage})
     group_by_index = {

@@ -30,7 +30,8 @@ def fold_runs(state: SearchState) -> None:
     """Add up the older runs. A run keeps its record if it is the example of a finding, or if a doubt about it is open."""
     runs = state.runs
     sightings_by_run = grouped(state.sightings, attrgetter("run"))
-    anchors = [(finding, state.sightings[finding.anchor]) for finding in state.findings if finding.anchor is not None]
+    findings = state.real_findings.values()
+    anchors = [(finding, state.sightings[finding.anchor]) for finding in findings if finding.anchor is not None]
     examples = {finding.folder for finding in state.findings}
     anchored = {anchor.run for _, anchor in anchors}
 

@@ -34,13 +34,15 @@ class Repeats:
     def step_isolations(self) -> Iterator[Trial]:
         trials = self._next_runs(self._state.distinct_findings())
         return (
-            trial for trial in trials if trial.purpose in ISOLATING and self._state.findings[trial.number].isolation
+            trial
+            for trial in trials
+            if trial.purpose in ISOLATING and self._state.real_findings[trial.number].isolation
         )
 
     def isolations(self) -> Iterator[Trial]:
         """Yield the runs that isolate episodes or crash points, and the first repetitions at isolated points."""
         for trial in self._next_runs(self._state.distinct_findings()):
-            finding = self._state.findings[trial.number]
+            finding = self._state.real_findings[trial.number]
             is_at_points = finding.points and finding.points.crashes and finding.best.choice.points
             if trial.purpose in ISOLATING or (is_at_points and finding.best.tried < _REPETITIONS_AT_ONCE):
                 yield trial
@@ -56,8 +58,8 @@ class Repeats:
 
     def _next_runs(self, numbers: Iterable[int]) -> Iterator[Trial]:
         for number in numbers:
-            finding = self._state.findings[number]
-            if candidate := next_candidate(finding, self._subjects[finding.subject]):
+            finding = self._state.real_findings.get(number)  # the run of a flow repeats its findings itself
+            if finding and (candidate := next_candidate(finding, self._subjects[finding.subject])):
                 change = candidate.version.change if candidate.purpose == "reduction" else ""
                 needs_machine = finding.isolation is not None or any(map(may_be_load, finding.sightings))
                 yield Trial(
@@ -67,14 +69,15 @@ class Repeats:
     def findings_of(self, trial: Trial) -> list[RealFinding]:
         """Return the findings that a run repeats."""
         if trial.examines_finding:
-            return [self._state.findings[trial.number]]
-        return [known for known in self._state.findings if trial.purpose == "regression" and _is_run_of(known, trial)]
+            return [self._state.real_findings[trial.number]]
+        findings = self._state.real_findings.values()
+        return [known for known in findings if trial.purpose == "regression" and _is_run_of(known, trial)]
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         if trial.purpose == "regression":
             self._count_regression(trial, outcome)
         else:
-            record_attempt(self._state.findings[trial.number], self._subjects[trial.subject], trial, outcome)
+            record_attempt(self._state.real_findings[trial.number], self._subjects[trial.subject], trial, outcome)
 
     def _count_regression(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the repetition of a run that failed before."""
@@ -89,7 +92,7 @@ class Repeats:
 
     def note_suspects(self, trial: Trial, outcome: RunOutcome) -> None:
         """Begin the isolation of the findings that this run has discovered at crash points, or in one of its episodes."""
-        for finding in self._state.findings:
+        for finding in self._state.real_findings.values():
             if finding.best.choice == trial.choice and trial.choice.episodes and not finding.best.tried:
                 damage = sighting_in(finding, trial, outcome)
                 injections = outcome.suspected_injections.get(damage.finding, []) if damage else []

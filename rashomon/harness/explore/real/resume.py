@@ -30,7 +30,7 @@ from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.database_url import parse_url
 from rashomon.harness.errors import SearchUnavailable
-from rashomon.harness.explore.real.accepted import accept_advice, is_accepted, symptoms_of
+from rashomon.harness.explore.real.accepted import accept_advice, is_accepted
 from rashomon.harness.explore.real.choice import (
     BALLAST_MIB,
     PARTIAL_WRITES,
@@ -48,6 +48,7 @@ from rashomon.harness.explore.real.earlier_formats import (
     read_state,
 )
 from rashomon.harness.explore.real.episodes import has_whole_episodes
+from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.folding import fold_runs
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
@@ -64,7 +65,7 @@ from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.sightings import DamageSighting
-from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, Version
+from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchFinding, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject, named, why_impossible
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import (
@@ -121,40 +122,31 @@ def campaign_path(directory: Path, number: int) -> Path:
 
 def save_state(directory: Path, state: SearchState, subjects: Sequence[Subject]) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
+    for number, real in state.real_findings.items():
+        real.accept_line = accept_advice(real, subjects[real.subject], campaign_path(directory, number))
     for number, finding in enumerate(state.findings):
-        finding.accept_line = accept_advice(finding, subjects[finding.subject], campaign_path(directory, number))
         write_search_file(
             campaign_path(directory, number), _campaign_text(finding, subjects[finding.subject], directory)
         )
     write_search_file(directory / STATE, state.model_dump_json(indent=1) + "\n")
 
 
-def _campaign_text(finding: RealFinding, subject: Subject, directory: Path) -> str:
+def _campaign_text(finding: SearchFinding, subject: Subject, directory: Path) -> str:
     best = finding.best
     entry = subject.campaign_for_users(best.choice)
-    tolerated = sorted({*finding.anomalies, *finding.accompanying} - {*finding.main_anomalies})
     campaign = {
         "name": entry["name"],
-        "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
+        "description": first_line(finding.sentence),
         "recurrence": finding.recurrence.model_dump(),
         **entry,
         "systems": relative_system(entry["systems"], directory),
         "seeds": best.showed or best.choice.seed,
-        "expect": {"violation": finding.main_anomalies} | ({"tolerate": tolerated} if tolerated else {}),
-        "until_violation": True,
+        "expect": {"violation": finding.anomalies},
     }
-    if finding.is_final:  # its run ends by itself
-        campaign["description"] = first_line(finding.sentence)
-        del campaign["until_violation"]
-        if campaign["faults"] == "none":
-            del campaign["faults"]
+    finding.complete_campaign(campaign)
     # A violation without findings has no anomaly's name.
     if why_impossible({**entry, "expect": campaign["expect"]}):
         campaign["expect"] = "violation"
-    if finding.isolation and finding.isolation.is_confirmed:
-        campaign["absent_without_faults"] = finding.anomalies
-    if symptoms := symptoms_of(finding):
-        campaign["symptoms"] = [symptom.model_dump(exclude_defaults=True) for symptom in symptoms]
     # The round trip through JSON copies shared objects, which YAML would otherwise write as aliases.
     plain = json.loads(json.dumps(campaign))
     return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)
@@ -315,19 +307,21 @@ def _carry_over(
     """Return the findings of the previous search that still count, and that the campaign can repeat, the worst first."""
     seen_points = sorted({*saved.reached_points}.union(*(run.coverage.seen for run in saved.point_runs.values())))
     doubts = sorted({doubt for run in saved.runs if run.guarantees for doubt in run.guarantees.doubts})
+    real = saved.real_findings  # every new search runs all flows, so their findings need no repeats
     counting = [
-        EarlierFinding(finding=saved.findings[number], number=number, known_points=seen_points, known_doubts=doubts)
+        EarlierFinding(finding=real[number], number=number, known_points=seen_points, known_doubts=doubts)
         for number in saved.worst_first()
+        if number in real
     ]
     counting += [earlier for earlier in saved.earlier_findings if earlier.is_pending]
-    accepted = enumerate(saved.accepted_findings, max((earlier.number + 1 for earlier in counting), default=0))
+    last_number = max([*saved.distinct_findings(), *(earlier.number for earlier in counting)], default=-1)
+    accepted = enumerate(saved.accepted_findings, last_number + 1)
     counting += [EarlierFinding(finding=finding, number=number) for number, finding in accepted]
     has_campaign_changed = saved.digests.get(SETTINGS) != current.digests[SETTINGS]
     carried: list[EarlierFinding] = []
     for earlier in counting:
         finding = earlier.finding
-        repeats = _rebuild(finding.best.choice, finding.subject, subjects, has_campaign_changed)
-        rebuilt = None if finding.is_final else next(repeats, None)
+        rebuilt = next(_rebuild(finding.best.choice, finding.subject, subjects, has_campaign_changed), None)
         if rebuilt is not None and not is_accepted(finding, subjects[rebuilt[0]]):
             copy = finding.model_copy(deep=True)
             copy.subject, copy.best.choice = rebuilt
@@ -365,7 +359,8 @@ def _describe_mismatch(saved: SearchState, current: SearchState, changed_program
 
 def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: Path) -> SearchState | None:
     """Return a copy of a saved state that refers to this checkout, or None if the state does not fit the subjects."""
-    if any(finding.anchor is not None and finding.anchor >= len(saved.sightings) for finding in saved.findings):
+    anchors = (finding.anchor for finding in saved.real_findings.values())
+    if any(anchor is not None and anchor >= len(saved.sightings) for anchor in anchors):
         return None
     if any(sighting.run >= len(saved.runs) for sighting in saved.sightings):
         return None
@@ -387,7 +382,10 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     runs: list[tuple[int, DamageSighting | Version]] = [
         (sighting.key.subject, sighting) for sighting in state.sightings
     ]
-    runs += [(found.subject, run) for found in findings for run in (found.best, found.reduction.smaller) if run]
+    for finding in findings:
+        runs.append((finding.subject, finding.best))
+        if isinstance(finding, RealFinding) and finding.reduction.smaller:
+            runs.append((finding.subject, finding.reduction.smaller))
     for number, run in runs:
         choice = fit_choice(run.choice, subjects[number])
         if choice is None or subjects[number].why_impossible(choice):
@@ -409,8 +407,7 @@ def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], su
     skipped = 0
     for state in searches:
         is_same = state.fingerprint == current.fingerprint or state.digests.get(SETTINGS) == current.digests[SETTINGS]
-        # Every new search runs all flows first, so their findings need no runs of their own.
-        for finding in (finding for finding in reversed(state.distinct_findings().values()) if not finding.is_final):
+        for finding in reversed(state.distinct_real_findings().values()):
             if len(seen) == MAX_REGRESSIONS:
                 break
             number, choice = next(_rebuild(finding.best.choice, finding.subject, subjects, not is_same), (0, None))
@@ -431,9 +428,9 @@ def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], su
 def comparison_trials(search: Search, first_finding: int) -> Iterator[Trial]:
     """Yield the runs that try the findings from an index on with the other systems, unless these have such a finding too."""
     state = search.state
-    for index, finding in state.distinct_findings().items():
+    for index, finding in state.distinct_real_findings().items():
         for number, subject in enumerate(search.subjects if index >= first_finding else ()):
-            if finding.is_final or any(own.anomalies == finding.anomalies for own in state.findings_of(number)):
+            if any(own.anomalies == finding.anomalies for own in state.findings_of(number)):
                 continue
             choice = fit_choice(finding.best.choice, subject, has_campaign_changed=True)
             if choice is not None and not subject.why_impossible(choice):
@@ -523,11 +520,8 @@ def fit_choice(saved: RunChoice, subject: Subject, has_campaign_changed: bool = 
 
 
 def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunChoice:
-    if saved.workload == FLOWS:  # its options only select what the user wrote
-        faults = subject.step_faults(saved.workload_options) if saved.faults else []
-        if saved.faults and not faults:
-            raise ValueError("the campaign does not allow faults at the messages of a flow")
-        return subject.with_flow(saved.workload_options, saved.seed, faults)
+    if saved.workload == FLOWS:
+        return flow_search_class(has_flows=True).fit_choice(saved, subject)
     allowances = Allowances(synced_setup=saved.allowances.synced_setup) if has_campaign_changed else saved.allowances
     subject = subject.allowing(allowances)
     faults = [_fault(item, subject, has_campaign_changed) for item in saved.faults]

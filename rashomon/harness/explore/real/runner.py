@@ -56,7 +56,6 @@ from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.time_limit import TimeLimit, is_repeat
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.worker_processes import WorkerProcesses
-from rashomon.harness.extensions import FLOWS_EXTENSION, load_part
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.history.scenes import SCENE_SECONDS
@@ -76,10 +75,6 @@ _MAX_THREADS = 4096  # each waits for one run, and starts on demand
 _SLOW_START_SECONDS = 5.0
 _RUNS_BEFORE_ESTIMATE = 3
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
-_OVERTIME_SHARE = 0.3
-"""The share of the later runs' time that a recording may take. The rest is kept, above all for its faults."""
-_SHARE_FOR_RECORDED_TRIALS = 0.96
-"""A recording often needs all the time. The rest is for checking its many trials, so that the verdict is not late."""
 _LAST_READS_SECONDS = 6.0
 """How long before the end of the time a run stops waiting for missing data."""
 
@@ -183,7 +178,8 @@ class SearchRunner:
             load = Load(case.clients.concurrency, case.clients.rate_per_second)
             trial = Trial("client check", number, replace(choice, load=load, seconds=case.duration_seconds))
             outcome = outcome_of(trial, case, result, ())
-            known = (damage for finding in search.state.findings_of(number) for damage in finding.sightings)
+            findings = search.state.distinct_real_findings().values()
+            known = (damage for finding in findings if finding.subject == number for damage in finding.sightings)
             if all(damage.faults for damage in known) or new_damage(search.state, trial, damage_of(trial, outcome)):
                 self.display.title(trial)
                 self._record(trial, outcome)
@@ -234,14 +230,12 @@ class SearchRunner:
         subjects = self.search.subjects
         may_check_client = any(
             subjects[finding.subject].system.traits.needs_client_check
-            for finding in state.findings[self._findings_before :]
-            if not finding.is_final
+            for number, finding in state.real_findings.items()
+            if number >= self._findings_before
         )
         seconds = self._time.seconds_for_runs(state, may_check_client)
-        if self.budget.minutes and any(
-            subject.is_recording(options) for subject in subjects for options in subject.flow_options
-        ):
-            seconds -= (1 - _SHARE_FOR_RECORDED_TRIALS) * self._time.seconds
+        if self.budget.minutes:
+            seconds -= self.search.flows.reserved_share * self._time.seconds
         return seconds
 
     def _watch_time(self) -> None:
@@ -370,7 +364,10 @@ class SearchRunner:
             self._has_timed_runs = trial.purpose != "flow"
         seconds = request.case.duration_seconds
         if trial.purpose == "flow":
-            request, seconds = self._with_deadline(request)
+            runs_left = (self.budget.runs or math.inf) - self._new_runs
+            make_phases, allowed_seconds = self.search.flows.share_time(trial, self._seconds_left, runs_left)
+            request = replace(request, make_phases=make_phases)
+            seconds = min(seconds, allowed_seconds)
         announced = threading.Event()
 
         def show(result: CheckResult) -> None:
@@ -418,24 +415,6 @@ class SearchRunner:
             known = known._replace(waits_until=time.time() + self._seconds_left - _LAST_READS_SECONDS)
         return RunRequest(trial, case, directory, known, client_bug)
 
-    def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
-        """Give the run of a flow its share of the time. Return the request, and the seconds that it may take."""
-        trial = request.trial
-        flows = sum(other.settled is None for other in self.search.races.trials())
-        runs_left = (self.budget.runs or math.inf) - self._new_runs
-        share_seconds = self._seconds_left / max(1, min(flows, runs_left))
-        overtime = 0.0
-        if self.budget.minutes and self.search.subjects[trial.subject].is_recording(request.case.workload.options):
-            overtime = _OVERTIME_SHARE * max(0.0, self._seconds_left - share_seconds)
-        phases = partial(
-            load_part(FLOWS_EXTENSION.phases),
-            deadline=time.monotonic() + share_seconds,
-            settled=trial.settled or (),
-            progress_by_pair=trial.progress_by_pair,
-            overtime_seconds=overtime,
-        )
-        return replace(request, make_phases=phases), min(request.case.duration_seconds, share_seconds + overtime)
-
     def _record(self, trial: Trial, outcome: RunOutcome) -> None:
         has_evidence = outcome.verdict == "violation" or outcome.doubted or outcome.failed_after_violation
         has_missing_data = self._is_time_up and outcome.set_aside == "missing"
@@ -454,7 +433,7 @@ class SearchRunner:
         search.state.seconds = round(self._seconds_before + self._time.used_seconds, 3)
         self._save()
         self.display.outcome(trial, outcome, plan, max_clients)
-        if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.races.trials()):  # a flow has no fixed length
+        if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.flows.trials()):  # a flow has no fixed length
             runs_left = self.budget.runs and self.budget.runs - self._new_runs
             minutes_left = self.budget.minutes and self._seconds_left / 60
             clusters = self._machines.expected_clusters()

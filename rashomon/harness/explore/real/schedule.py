@@ -89,7 +89,7 @@ class Scheduler:
         self.rechecks = Rechecks(state)
         self.repeats = Repeats(self.subjects, state, regressions)
         has_flows = any(subject.flow_options for subject in self.subjects)
-        self.races = flow_search_class(has_flows)(self.subjects, state)
+        self.flows = flow_search_class(has_flows)(self.subjects, state)
         self.steps = StepSearch(plans, state)
         self.points = PointSearch(plans, state)
         self.patterns = PatternSearch(plans, state)
@@ -200,4 +200,4 @@ class Scheduler:
 
     def targeted_trials(self) -> Iterator[Trial]:
         """Yield the remaining runs of flows and steps, and those that isolate the step of a finding."""
-        return chain(self.races.trials(), self.repeats.step_isolations(), self.steps.trials())
+        return chain(self.flows.trials(), self.repeats.step_isolations(), self.steps.trials())

@@ -55,7 +55,7 @@ class Search(Scheduler):
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
         """Return whether a saved search has no run left that it has not executed before."""
         search = cls(subjects, state.model_copy(deep=True))
-        search.races.skip_earlier_runs()
+        search.flows.skip_earlier_runs()
         return search.next_trial() is None
 
     def campaign_of(self, trial: Trial) -> Entry:
@@ -152,7 +152,7 @@ class Search(Scheduler):
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""
         source: TargetedSearch
-        for source in (self.rechecks, self.repeats, self.races, self.steps, self.points, self.patterns):
+        for source in (self.rechecks, self.repeats, self.flows, self.steps, self.points, self.patterns):
             if trial.purpose in source.purposes:
                 source.record(trial, outcome)
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
+from abc import abstractmethod
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from itertools import accumulate
-from typing import Literal
+from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, BeforeValidator, Field, SerializeAsAny
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.recurrence import Recurrence
@@ -20,17 +21,19 @@ from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
 from rashomon.harness.diagnosis.held_rules import DECIDED, TRACKED_FILES
+from rashomon.harness.diagnosis.symptoms import symptom_of
 from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
+from rashomon.harness.extensions import FLOWS_EXTENSION, load_part
 from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.counts import Counts
-from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.history.scenes import SCENE_CAUSE
 from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
 from rashomon.harness.run_result import Damage, RunGuarantees
+from rashomon.harness.spec.accept import Symptom
 from rashomon.harness.systems.measured import Measured
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.value_kinds import ValueKind
@@ -237,17 +240,37 @@ class SuspectedPoints(BaseModel):
         return any(points.issubset(harmless) for harmless in self.harmless)
 
 
-class RealFinding(BaseModel):
-    """A violation that was found on real replicas, with the progress of reproducing and reducing it."""
+class SearchFinding(BaseModel):
+    """A violation that has a number in a search: a `RealFinding`, or the `FlowFinding` of the package `flows`."""
 
     subject: int
     anomalies: list[str]
     sentence: str
     folder: str
     """The directory of the run that first showed the finding, or later of the latest run of `best` that reproduced it."""
+    best: Version
+    headline: str = ""
+    """What has happened, in one line. It is stored for an invocation that lacks the directory of the run."""
+
+    @property
+    def recurrence(self) -> Recurrence:
+        return Recurrence(shown=len(self.best.showed), runs=self.best.tried)
+
+    @property
+    @abstractmethod
+    def rank(self) -> tuple[int, int, int]:
+        """The key that sorts the worst finding first."""
+
+    @abstractmethod
+    def complete_campaign(self, campaign: dict[str, Any]) -> None:
+        """Adapt the campaign that repeats `best` and expects the anomalies, before it is saved for the user."""
+
+
+class RealFinding(SearchFinding):
+    """A violation that the search repeats and reduces, with the progress of that work."""
+
     runs: int = 1
     """The number of search runs that showed this finding, not counting repetitions and reductions."""
-    best: Version
     changes: list[str] = []
     """The reductions that have led to `best`."""
     reduction: Reduction = Reduction()
@@ -258,11 +281,11 @@ class RealFinding(BaseModel):
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
     sightings: list[Damage] = []
-    """The distinct damage with which runs have shown the finding. Empty for a flow."""
+    """The distinct damage with which runs have shown the finding."""
     met: Counts | None = None
     """What the faults have met in every run that showed the finding. None if one of these runs has not recorded it."""
     anchor: int | None = Field(default=None, ge=0)
-    """The index in `SearchState.sightings` that ties the finding to its group. None for a flow, and in earlier versions."""
+    """The index in `SearchState.sightings` that ties the finding to its group. None in earlier versions."""
     merged_into: int | None = Field(default=None, ge=0)
     """The index of the finding that is reported instead, if later runs have shown that both are the same."""
     cause: str = ""
@@ -271,24 +294,35 @@ class RealFinding(BaseModel):
     """The index of the finding among those of the run in `folder`."""
     was_awaited: bool = False
     """Whether a run has shown the finding after the full wait for missing data."""
-    is_final: bool = False
-    """Whether the run itself has repeated the finding, and `best` cannot be reduced, as with a race in a flow."""
-    harm: int = 0
-    """For a flow, the value of the finding's `Harm`."""
-    damage: list[str] = []
-    """For a flow, the names of the fields with the worst damage."""
     behaviors: list[Behavior] = []
     """What `accept` would have to cover for all runs of the finding. Empty if only its file can accept it."""
     accept_line: str = ""
     """The narrowest line that accepts the finding. Earlier versions did not store it."""
-    headline: str = ""
-    """The anomalies and their cause, for an invocation that lacks the directory of the run."""
 
     @property
     def guarantee(self) -> str:
         """The guarantee whose violation is the worst part of the finding."""
         guarantees = [sighting.guarantee for sighting in self.sightings] or map(guarantee_of, self.anomalies or [""])
         return min(guarantees, key=severity_rank)
+
+    @property
+    def rank(self) -> tuple[int, int, int]:
+        return 0, 0, severity_rank(self.guarantee)
+
+    @property
+    def symptoms(self) -> list[Symptom]:
+        return [symptom_of(damage, damage.cause, self.best.choice.workload) for damage in self.sightings]
+
+    def complete_campaign(self, campaign: dict[str, Any]) -> None:
+        campaign["expect"] = {"violation": self.main_anomalies}
+        if tolerated := sorted({*self.anomalies, *self.accompanying} - {*self.main_anomalies}):
+            campaign["expect"]["tolerate"] = tolerated
+        campaign["description"] = f"{', '.join(self.anomalies)}: {self.reproduction}"
+        campaign["until_violation"] = True
+        if self.isolation and self.isolation.is_confirmed:
+            campaign["absent_without_faults"] = self.anomalies
+        if self.symptoms:
+            campaign["symptoms"] = [symptom.model_dump(exclude_defaults=True) for symptom in self.symptoms]
 
     def start_over(self, choice: RunChoice) -> None:
         """Make another run the one that is repeated and reduced."""
@@ -328,11 +362,7 @@ class RealFinding(BaseModel):
 
     @property
     def is_repeated(self) -> bool:
-        return self.is_final or self.is_scene or self.best.tried >= REPETITIONS
-
-    @property
-    def recurrence(self) -> Recurrence:
-        return Recurrence(shown=len(self.best.showed), runs=self.best.tried)
+        return self.is_scene or self.best.tried >= REPETITIONS
 
     @property
     def reproduction(self) -> str:
@@ -407,10 +437,21 @@ class LoadedFiles(BaseModel):
     """The relative paths of the data and the logs in the project."""
 
 
+def _parse_finding(saved: object) -> object:
+    if not isinstance(saved, dict):
+        return saved
+    finding_class = load_part(FLOWS_EXTENSION.finding) if saved.get("kind") == "flow" else RealFinding
+    return finding_class.model_validate(saved)
+
+
+def _parse_flows(saved: object) -> object:
+    return None if saved is None else load_part(FLOWS_EXTENSION.progress).model_validate(saved)
+
+
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
-    format: Literal[4] = 4
+    format: Literal[5] = 5
     fingerprint: str
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     digests: dict[str, str] = {}
@@ -426,7 +467,7 @@ class SearchState(BaseModel):
     draws_by_subject: dict[int, int] = {}
     """The number of the next random run of each system."""
     runs: list[Run] = []
-    findings: list[RealFinding] = []
+    findings: list[Annotated[SerializeAsAny[SearchFinding], BeforeValidator(_parse_finding)]] = []
     """Every finding that has been given a number. `distinct_findings` leaves out those that were merged."""
     sightings: list[DamageSighting] = []
     """The damage of all runs, except those of flows. Earlier versions did not store it."""
@@ -456,10 +497,8 @@ class SearchState(BaseModel):
     """The runs of `point_runs.py`, with keys as in `shapes_with_findings`."""
     reached_points: list[str] = []
     """The crash points that the replicas of any run have reached. Earlier versions did not store them."""
-    flow_runs: list[str] = []
-    """The runs of `races.py` that had a verdict, oldest first, with keys as in `shapes_with_findings`."""
-    unfinished_recordings: dict[str, dict[str, PairProgress]] = {}
-    """The progress of each pair, for the runs of a recording whose time was up. The keys are as in `flow_runs`."""
+    flows: Annotated[SerializeAsAny[BaseModel] | None, BeforeValidator(_parse_flows)] = None
+    """The `FlowState` of the package `flows`. None if the search has no flows."""
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
     fault_kinds: dict[int, list[str]] = {}
@@ -483,32 +522,35 @@ class SearchState(BaseModel):
         positions = accumulate(run.count for run in self.runs)
         return [(run.number or position, run) for position, run in zip(positions, self.runs, strict=True)]
 
-    def distinct_findings(self) -> dict[int, RealFinding]:
-        """Return the findings that have not been merged into another, by their indexes."""
-        return {number: finding for number, finding in enumerate(self.findings) if finding.merged_into is None}
+    @property
+    def real_findings(self) -> dict[int, RealFinding]:
+        """The findings that the search repeats and reduces, by their indexes. Merged findings are included."""
+        return {number: finding for number, finding in enumerate(self.findings) if isinstance(finding, RealFinding)}
 
-    def findings_of(self, subject: int) -> list[RealFinding]:
+    def distinct_findings(self) -> dict[int, SearchFinding]:
+        """Return the findings that have not been merged into another, by their indexes."""
+        merged = {number for number, finding in self.real_findings.items() if finding.merged_into is not None}
+        return {number: finding for number, finding in enumerate(self.findings) if number not in merged}
+
+    def distinct_real_findings(self) -> dict[int, RealFinding]:
+        return {number: finding for number, finding in self.real_findings.items() if finding.merged_into is None}
+
+    def findings_of(self, subject: int) -> list[SearchFinding]:
         """Return the distinct findings of a system, beginning with the worst."""
         return [self.findings[number] for number in self.worst_first() if self.findings[number].subject == subject]
 
     def worst_first(self) -> list[int]:
         """Return the indexes of the distinct findings, beginning with the worst."""
-
-        def rank(number: int) -> tuple[int, int, int]:
-            finding = self.findings[number]
-            return finding.harm, -len(finding.damage), 0 if finding.is_final else severity_rank(finding.guarantee)
-
-        return sorted(self.distinct_findings(), key=rank)
+        return sorted(self.distinct_findings(), key=lambda number: self.findings[number].rank)
 
     def tally(self, subject: int, name: str = "") -> Tally:
         """Return the tally of the runs of one system."""
         expectation = dict(enumerate(self.expectations)).get(subject, Expectation())
         # The first violation is the tally's reason, so runs that name a confirmed cause come first, and then the worst.
-        confirmed = {
-            finding.folder for finding in self.findings if finding.isolation and finding.isolation.is_confirmed
-        }
+        real = self.real_findings.values()
+        confirmed = {finding.folder for finding in real if finding.isolation and finding.isolation.is_confirmed}
         findings = self.findings_of(subject)
-        worst = {finding.folder for finding in findings[:1] if not finding.is_final}
+        worst = {finding.folder for finding in findings[:1] if isinstance(finding, RealFinding)}
         numbered = sorted(
             self.numbered_runs(), key=lambda item: (item[1].folder not in confirmed, item[1].folder not in worst)
         )

@@ -28,7 +28,7 @@ from rashomon.harness.explore.real.choice import Allowances, FaultItem, Load, Ru
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, MILD_LATENCY, Faults
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
-from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
+from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
@@ -63,7 +63,6 @@ _NOT_KEPT = (
 WITHOUT_MODEL = {"checkers": ["availability"]}
 """The `checks` of a test of values."""
 _DEFAULT_REPLICAS = 3
-_DOWN_SECONDS = 0.2
 _NETWORKS = tuple({"delay_ms": 0, "jitter_ms": mean_ms, "overtaking": 1} for mean_ms in (0.3, 5, 50))
 
 
@@ -285,25 +284,6 @@ class Subject:
         if (case := self._case_with(workloads=named(workload, stated))) is None:
             return {}  # the runs are rejected for the same reason
         return own_key_options(case)
-
-    def with_flow(self, options: OptionsByName, seed: int, faults: Sequence[FaultItem] = ()) -> RunChoice:
-        """Return a run of the workload `flows` with these options."""
-        return self.new_choice(FLOWS, options, seed).with_faults("at each step", faults)
-
-    def is_recording(self, flow_options: OptionsByName) -> bool:
-        return self.system.http is not None and flow_options["flow"] not in self.system.http.flows
-
-    def step_faults(self, flow_options: OptionsByName) -> list[FaultItem]:
-        """Return the faults for the steps of a flow that both the campaign and the system allow."""
-        if self.explore.triggers == {}:
-            return []
-        items: list[FaultItem] = []
-        for fault in STEP_FAULTS:
-            variants = self.declared_options(fault)
-            if not variants and self.allowed(fault, {}):
-                variants = [{}]
-            items += [{fault: {"for_seconds": _DOWN_SECONDS, **options}} for options in variants]
-        return [item for item in items if not self.why_impossible(self.with_flow(flow_options, 1, [item]))]
 
     def as_written(self, case: RunSpec, seed: int) -> RunChoice:
         """Return a case as `rashomon run` would run it, with the campaign's limits and with nothing randomized."""

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, Protocol
+from typing import Literal, Protocol
 
-from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
@@ -15,7 +14,6 @@ from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
-from rashomon.harness.history.flow_trials import PairProgress, Schedule, UnfinishedRecording
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import SetAside
@@ -45,10 +43,6 @@ class Trial:
     """See `GeneratedRun.is_opening`."""
     absent_without_faults: Sequence[str] = ()
     """The anomalies that the same run without faults did not show, for the campaign key of this name."""
-    settled: frozenset[Schedule] | None = None
-    """If the run continues a flow whose time was up, the schedules that need no further trial."""
-    progress_by_pair: Mapping[str, PairProgress] = field(default_factory=dict)
-    """How far earlier invocations have come with each pair of a recording."""
     confirms: int | None = None
     """The index of a run that may have suffered from our own load, if this run repeats it alone or with fewer clients."""
     attempt: int = 1
@@ -80,25 +74,6 @@ class Trial:
         return f"{self.subject} {self.words}"
 
 
-class FlowFinding(NamedTuple):
-    """A finding of a run of the workload `flows`."""
-
-    anomaly: str
-    sentence: str
-    options: OptionsByName
-    """The workload's options that select the finding's schedule."""
-    harm: int = 0
-    damage: Sequence[str] = ()
-
-
-class UnfinishedFlow(NamedTuple):
-    """What the run of a flow or a recording had achieved when its time was up."""
-
-    settled: frozenset[Schedule]
-    has_anomaly: bool
-    recording: UnfinishedRecording | None = None
-
-
 @dataclass(frozen=True)
 class RunOutcome:
     """The result of executing a `Trial`: its verdict, its anomalies, and what later runs adapt to."""
@@ -114,12 +89,6 @@ class RunOutcome:
     """The exchanges of the request that the run watched, if its faults had steps."""
     step_findings: Mapping[str, StepFinding] = field(default_factory=dict)
     """The finding that represents each anomaly, if the run's faults had steps."""
-    flow_findings: Sequence[FlowFinding] = ()
-    unfinished_flow: UnfinishedFlow | None = None
-    notes: Sequence[str] = ()
-    """The notes of the `flows` checker."""
-    limits: Sequence[str] = ()
-    """The notes that limit the verdict: all those of a valid run, and otherwise the reasons for an early end."""
     operations: int = 0
     has_doubts: bool = False
     """Whether a checker's verdict was `unknown`, so that an anomaly may have gone unnoticed."""
