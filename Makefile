@@ -69,8 +69,8 @@ update-snapshots: $(VENV)/.dev  ## rewrite the messages that tests expect, after
 	@scripts/update-snapshots
 
 test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
-	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/harness/history/test_jsonl_readers.py \
-		$(patsubst %,tests/harness/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
+	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/checking/history/test_jsonl_readers.py \
+		$(patsubst %,tests/checking/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
 		linearizable_hypothesis linearizable_duplicates explain models single_pass every_order isolation_soundness isolation_scale \
 		kafka_soundness lease_soundness rule_models_soundness)
 

@@ -19,9 +19,9 @@ from typing import Literal
 from rich.console import Console
 from rich.table import Table
 
+from rashomon.common.errors import RashomonError
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.detached import commands as detached
-from rashomon.harness.errors import RashomonError
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import ClientsSpec, Named, RunSpec, SystemSpec

@@ -32,8 +32,8 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from bench.isolation import events as list_append_events
-from rashomon.harness.history.formats import events_of, write_history
-from rashomon.harness.history.operations import PairedOperations
+from rashomon.checking.history.formats import events_of, write_history
+from rashomon.checking.history.operations import PairedOperations
 from tests.support.long_histories import RegisterMachine, long_history
 
 ROOT = Path(__file__).resolve().parent.parent

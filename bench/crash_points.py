@@ -14,8 +14,8 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from rashomon.checking.history.events import SavedHistory
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.runs.run import NoProgress, run
 
 WATCHED = [{"kill": {"trigger": {"call": "delete no-such-file"}}}]

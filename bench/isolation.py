@@ -34,10 +34,10 @@ from rich.table import Table
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from rashomon import check
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.recorder import read_file
-from rashomon.harness.checkers.isolation.report import check_transactions
-from rashomon.harness.history.formats import open_history
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.isolation.recorder import read_file
+from rashomon.checking.checkers.isolation.report import check_transactions
+from rashomon.checking.history.formats import open_history
 from tests.support.register_transactions import register_history, with_stale_read, with_write_skew
 
 CLIENTS = 50

@@ -18,7 +18,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from rashomon import check
-from rashomon.harness.history.formats import write_history
+from rashomon.checking.history.formats import write_history
 from rashomon.simulation.workloads.kafka import KafkaOptions, KafkaWorkload
 from tests.support.kafka_store import KafkaMachine
 

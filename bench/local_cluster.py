@@ -22,10 +22,10 @@ import time
 from functools import partial
 from pathlib import Path
 
+from rashomon.checking.history.events import HistoryWriter
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.runtime import ThreadRuntime
-from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads.register import Register, RegisterOptions

@@ -42,13 +42,13 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from msgspec.structs import replace
 
 from bench.checker import in_new_process
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
-from rashomon.harness.checkers.linearizable.explain import findings  # noqa: F401  (else the first finding would import it)
-from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.linearizable.algorithms import algorithms_of
+from rashomon.checking.checkers.linearizable.explain import findings  # noqa: F401  (else the first finding would import it)
+from rashomon.checking.checkers.linearizable.explain.explainer import explainer_of
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.history.operations import HistoryOperation, PairedOperations, end_of, precedes
 from tests.support.brute import operation
 
 FEW = 5

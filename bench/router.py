@@ -20,8 +20,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from rashomon.checking.history.message_counts import message_counts
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.history.message_counts import message_counts
 from rashomon.simulation.simulator.run import simulate
 from tests.support.programs import program
 

@@ -37,7 +37,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from bench import scaling_inputs as inputs
 from bench.scaling_inputs import Service, Shape
-from rashomon.harness.history.formats import write_history
+from rashomon.checking.history.formats import write_history
 
 ROOT = Path(__file__).resolve().parent.parent
 LIMIT_BY_RATIO = {"CPU": 13, "memory": 13, "proof": 1, "format": 2, "limit": 1}

@@ -61,7 +61,7 @@ def undo_writes(count: str) -> None:
 
 def read_lines(count: str) -> None:
     """Read start lines with servers, steps and a long here-document."""
-    from rashomon.start_files.procfile import read_start_lines
+    from rashomon.init.start_files.procfile import read_start_lines
 
     numbers = range(int(count))
     lines = ["cat > store.conf <<END", *(f"option{number} = 'on'" for number in range(10 * len(numbers))), "END"]

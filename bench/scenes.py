@@ -17,8 +17,8 @@ import statistics
 import subprocess
 import sys
 
+from rashomon.checking.history.scenes import SceneReport
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.history.scenes import SceneReport
 from rashomon.harness.scenes.generation import IGNORED_INSERT
 from rashomon.harness.scenes.search import SceneSearch, find_venue
 from rashomon.harness.systems.by_name import make_system

@@ -29,10 +29,10 @@ from typing import Any
 import yaml
 
 from rashomon.cli.explore_servers import load_server_cases
+from rashomon.common.errors import MissingAbility
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.errors import MissingAbility
-from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.runs.run import run_quietly
+from rashomon.search.real.subject import load_entry
 from rashomon.simulation.explore.simulate_and_check import explore_run
 from rashomon.simulation.simulator.run import simulate
 

@@ -110,7 +110,7 @@ def pytest_collectreport(report: pytest.CollectReport) -> None:
 
 
 def path_of(module: str) -> str:
-    return str(Path("rashomon/harness", module).resolve())
+    return str(Path("rashomon", module).resolve())
 
 
 # ---- Running tests
@@ -183,8 +183,8 @@ class MutatedModule:
     def __init__(self, module: str) -> None:
         self.path = path_of(module)
         self.source = Path(self.path).read_text("utf-8")
-        self.module = importlib.import_module(f"rashomon.harness.{module.removesuffix('.py').replace('/', '.')}")
-        files = tuple(f"tests/harness/{file}" for file in TESTS_BY_MODULE[module])
+        self.module = importlib.import_module(f"rashomon.{module.removesuffix('.py').replace('/', '.')}")
+        files = tuple(f"tests/{file}" for file in TESTS_BY_MODULE[module])
         self.tests = {test for test in _item_by_test if test.startswith(files)}
         self.killers: list[str] = []
         """The tests that have killed a mutant, with the latest first. They are likely to kill the next one."""

@@ -21,37 +21,40 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parent.parent
 MIN_KILL_RATE = 0.9
 
-_HARNESS = ROOT / "rashomon" / "harness"
-_DIAGNOSIS = sorted(path for path in (_HARNESS / "diagnosis").rglob("*.py") if path.name != "__init__.py")
+_PACKAGE = ROOT / "rashomon"
+_DIAGNOSIS = sorted(path for path in (_PACKAGE / "harness/diagnosis").rglob("*.py") if path.name != "__init__.py")
 _DIAGNOSIS_TESTS = [
-    "diagnosis",
-    "checkers/test_deletes.py",
-    "explore/test_finding_order.py",
-    "explore/test_real_steps.py",
-    "report/test_headline.py",
-    "report/test_report_log_lines.py",
+    "harness/diagnosis",
+    "checking/checkers/test_deletes.py",
+    "search/test_finding_order.py",
+    "search/test_real_steps.py",
+    "harness/report/test_headline.py",
+    "harness/report/test_report_log_lines.py",
 ]
-_FINDING_TESTS = ["explore/test_finding_rules.py", "explore/test_finding_order.py"]
+_FINDING_TESTS = ["search/test_finding_rules.py", "search/test_finding_order.py"]
 TESTS_BY_MODULE = {
-    "checkers/run/conditions.py": ["checkers/test_conditions.py", "checkers/test_run_verdict.py"],
-    "checkers/run/readings.py": ["checkers/test_readings.py"],
-    "checkers/run/reversals.py": ["checkers/test_reversals.py"],
-    "outcome.py": ["test_tally.py"],
-    **{path.relative_to(_HARNESS).as_posix(): _DIAGNOSIS_TESTS for path in _DIAGNOSIS},
-    "explore/real/confirmations.py": ["explore/test_confirmations.py"],
-    "explore/real/findings.py": _FINDING_TESTS,
-    "explore/real/grouping.py": _FINDING_TESTS,
-    "explore/real/sightings.py": _FINDING_TESTS,
-    "explore/real/outcomes.py": ["explore/test_run_outcomes.py"],
-    "explore/real/point_search.py": ["explore/test_point_search.py"],
-    "explore/real/rechecks.py": ["explore/test_real_rechecks.py"],
-    "explore/real/reduce.py": ["explore/test_reduction.py"],
-    "explore/real/schedule.py": ["explore/test_schedule_rows.py"],
-    "explore/real/state.py": ["explore/test_real_state.py", "explore/test_reduction.py"],
-    "call_server/files.py": ["clusters/test_changed_files.py"],
-    "call_server/points.py": ["clusters/test_point_watch.py"],
+    "checking/checkers/run/conditions.py": [
+        "checking/checkers/test_conditions.py",
+        "checking/checkers/test_run_verdict.py",
+    ],
+    "checking/checkers/run/readings.py": ["checking/checkers/test_readings.py"],
+    "checking/checkers/run/reversals.py": ["checking/checkers/test_reversals.py"],
+    "harness/outcome.py": ["harness/test_tally.py"],
+    **{path.relative_to(_PACKAGE).as_posix(): _DIAGNOSIS_TESTS for path in _DIAGNOSIS},
+    "search/real/confirmations.py": ["search/test_confirmations.py"],
+    "search/real/findings.py": _FINDING_TESTS,
+    "search/real/grouping.py": _FINDING_TESTS,
+    "search/real/sightings.py": _FINDING_TESTS,
+    "search/real/outcomes.py": ["search/test_run_outcomes.py"],
+    "search/real/point_search.py": ["search/test_point_search.py"],
+    "search/real/rechecks.py": ["search/test_real_rechecks.py"],
+    "search/real/reduce.py": ["search/test_reduction.py"],
+    "search/real/schedule.py": ["search/test_schedule_rows.py"],
+    "search/real/state.py": ["search/test_real_state.py", "search/test_reduction.py"],
+    "harness/call_server/files.py": ["harness/clusters/test_changed_files.py"],
+    "harness/call_server/points.py": ["harness/clusters/test_point_watch.py"],
 }
-"""Modules are below `rashomon/harness/`, and test files or directories below `tests/harness/`."""
+"""Modules are below `rashomon/`, and test files or directories below `tests/`."""
 
 _UNIT_TESTS = "not (slow or long or docker or lint)"
 # Each test runs thousands of times, so pytest loads only the plugins that the project's configuration needs.
@@ -161,7 +164,7 @@ def prepare(directory: Path, modules: Iterable[str]) -> None:
     not_copied = {entry.name for pattern in _NOT_COPIED for entry in ROOT.glob(pattern)}
     shutil.copytree(ROOT, directory, symlinks=True, ignore=lambda parent, _: not_copied if Path(parent) == ROOT else ())
     for module in modules:
-        path = directory / "rashomon" / "harness" / module
+        path = directory / "rashomon" / module
         path.write_text(expose_to_mutmut(path.read_text("utf-8")), "utf-8")
     with (directory / "pyproject.toml").open("a", encoding="utf-8") as file:
         file.write('\n[tool.mutmut]\nsource_paths = ["rashomon"]\n')
@@ -169,7 +172,7 @@ def prepare(directory: Path, modules: Iterable[str]) -> None:
 
 def measure(modules: Collection[str], options: Iterable[str]) -> int:
     """Print the score of each module, and return pytest's exit code."""
-    tests = sorted({f"tests/harness/{file}" for module in modules for file in TESTS_BY_MODULE[module]})
+    tests = sorted({f"tests/{file}" for module in modules for file in TESTS_BY_MODULE[module]})
     command = [sys.executable, "-m", "pytest", *_PYTEST_OPTIONS, *options, *tests]
     command += [f"--mutate={module}" for module in modules]
     with tempfile.TemporaryDirectory(prefix="rashomon-mutants-") as name:

@@ -22,13 +22,13 @@ import yaml
 from click.testing import CliRunner, Result
 
 from rashomon import check
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.history.formats import events_of, write_history
+from rashomon.checking.history.operations import HistoryOperation, PairedOperations
 from rashomon.cli.main import COMMANDS, main
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.formats import events_of, write_history
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.report import write_index
 from rashomon.harness.report.junit import case_of_run, update_junit_file
 from rashomon.harness.report.run_directory import read_results

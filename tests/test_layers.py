@@ -21,7 +21,7 @@ OPTIONAL_PARTS = ("rashomon.flows.", "rashomon.simulation.", "rashomon.start_lin
 UPWARD_NAMES = {
     "rashomon.harness.extensions": OPTIONAL_PARTS,
     "rashomon.harness.workloads": ("rashomon.flows.workload", "rashomon.simulation.workloads."),
-    "rashomon.harness.checkers": ("rashomon.flows.checkers.checker",),
+    "rashomon.checking.checkers": ("rashomon.flows.checkers.checker",),
 }
 """The only modules that may name classes of a higher layer, each with the beginnings of those names."""
 
@@ -91,9 +91,9 @@ def test_registries_name_only_classes_of_their_own_or_a_lower_layer() -> None:
         ("faults.cluster_kinds", "harness.runs", True),
         ("flows.workload", "simulation.runs", True),
         ("simulation.maelstrom", "simulation.runs.programs", True),
-        ("harness.checkers", "harness.report.page", True),
+        ("checking.checkers", "harness.report.page", True),
         ("cli.main", "flows.phases", False),
-        ("harness.report.page", "harness.checkers", False),
+        ("harness.report.page", "checking.checkers", False),
     ],
 )
 def test_an_upward_name_is_recognized(module: str, target: str, is_upward: bool) -> None:
@@ -110,7 +110,7 @@ def test_protocols_can_be_imported_without_the_harness() -> None:
 
 OF_RUNS = """
 docker flask jinja2 multiprocessing pebble pydantic pysat requests toxiproxy urllib3 waitress yaml
-rashomon.harness.checkers.linearizable.explain rashomon.harness.clusters.cluster rashomon.harness.explore
+rashomon.checking.checkers.linearizable.explain rashomon.harness.clusters.cluster rashomon.search
 rashomon.harness.report rashomon.harness.runs rashomon.harness.spec.run rashomon.harness.workloads rashomon.node.protocol
 """
 CHECK = (
@@ -183,7 +183,7 @@ def test_a_run_imports_numpy_only_to_check_transactions() -> None:
 
 @pytest.mark.slow
 def test_commands_for_a_running_cluster_import_nothing_that_starts_a_cluster(tmp_path: Path) -> None:
-    unneeded = {*OF_RUNS.split(), "asyncio", "numpy", "rich", "rashomon.harness.checkers"}
+    unneeded = {*OF_RUNS.split(), "asyncio", "numpy", "rich", "rashomon.checking.checkers"}
     modules_of_command("up primary-backup --cluster local --replicas 3", tmp_path)
     try:
         # The options of a fault are a pydantic model.

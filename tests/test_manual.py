@@ -16,7 +16,7 @@ from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
 from rashomon.cli.main import COMMANDS, main
-from rashomon.harness.fault_catalog import FAULTS
+from rashomon.common.fault_catalog import FAULTS
 from tests.support import ROOT
 from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording
@@ -177,7 +177,7 @@ def test_the_files_exist_that_the_docstring_of_a_package_names() -> None:
     missing = {
         str(package.relative_to(PACKAGE)): paths
         for package in PACKAGE.rglob("__init__.py")
-        if (paths := missing_paths(text_at_top(package), package.parent, PACKAGE / "harness"))
+        if (paths := missing_paths(text_at_top(package), package.parent, PACKAGE / "harness", PACKAGE / "checking"))
     }
     assert missing == {}
 

@@ -12,7 +12,7 @@ from pydantic import BaseModel, Field
 from docs.tools import parts, python_api, reference
 from docs.tools.examples import Step, activated_environment, execute, matches, steps_of
 from docs.tools.markdown import first_sentence, from_docstring, options_list
-from rashomon.harness.fault_catalog import FAULTS
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.report.markdown import markdown_table
 
 

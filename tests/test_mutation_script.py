@@ -31,9 +31,9 @@ def test_a_rewritten_module_behaves_like_the_original():
 
 @pytest.mark.parametrize("module", TESTS_BY_MODULE)
 def test_each_module_has_unit_tests_and_no_function_that_mutmut_skips(module):
-    paths = [ROOT / "tests" / "harness" / file for file in TESTS_BY_MODULE[module]]
+    paths = [ROOT / "tests" / file for file in TESTS_BY_MODULE[module]]
     assert not any(has_only_slow_tests(path) for path in paths if not path.is_dir())
-    tree = ast.parse(expose_to_mutmut((ROOT / "rashomon" / "harness" / module).read_text("utf-8")))
+    tree = ast.parse(expose_to_mutmut((ROOT / "rashomon" / module).read_text("utf-8")))
     functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]
     decorators = {ast.unparse(decorator) for function in functions for decorator in function.decorator_list}
     assert decorators <= {"classmethod", "staticmethod"}

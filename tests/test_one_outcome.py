@@ -20,12 +20,12 @@ import yaml
 from click.testing import CliRunner
 
 import rashomon
+from rashomon.api.campaigns import load_cases, make_overrides, split_cases
+from rashomon.checking.checkers.result import worst
 from rashomon.cli.main import main
 from rashomon.cli.replay import _client_bug
 from rashomon.faults.fault import Evidence
 from rashomon.faults.processes import Kill
-from rashomon.harness.api.campaigns import load_cases, make_overrides, split_cases
-from rashomon.harness.checkers.result import worst
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.checked_clients import mark_failed
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck

@@ -11,13 +11,13 @@ from threading import Thread
 
 import pytest
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.cluster import CLEAR, Mode, all_links
 from rashomon.faults.context import FaultContext
 from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.process_ids import is_stopped
-from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.systems.system import Place
 from tests.support.dictionary import Dictionary
 from tests.support.ports import free_port

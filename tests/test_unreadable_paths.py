@@ -7,11 +7,11 @@ import os
 
 import pytest
 
+from rashomon.checking.history.formats.directories import find_history
+from rashomon.common.errors import BadInput
+from rashomon.common.files import exists_or_raise, reject_links
 from rashomon.harness.clusters.hosts.docker import compose_project
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.saved_searches import read_searches
-from rashomon.harness.files import exists_or_raise, reject_links
-from rashomon.harness.history.formats.directories import find_history
+from rashomon.search.saved_searches import read_searches
 
 
 @pytest.fixture

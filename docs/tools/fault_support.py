@@ -9,10 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.fault_catalog import FAULTS, fault_traits, make_fault
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.capabilities import assuming_namespaces
-from rashomon.harness.fault_catalog import FAULTS, fault_traits, make_fault
 from rashomon.harness.report.markdown import markdown_table
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system

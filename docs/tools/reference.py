@@ -16,7 +16,7 @@ from pkgutil import resolve_name
 import jinja2
 
 from docs.tools import commands, fault_support, markdown, parts, python_api
-from rashomon.harness.files import write_atomically
+from rashomon.common.files import write_atomically
 
 TEMPLATES = Path(__file__).with_name("templates")
 REFERENCE = TEMPLATES.parents[1] / "reference"

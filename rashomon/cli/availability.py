@@ -17,13 +17,13 @@ import click
 from rich.console import Console
 from rich.text import Text
 
+from rashomon.checking.checkers.limits import usable_cores
 from rashomon.cli.options import jobs_option, systems_option
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
-from rashomon.harness.checkers.limits import usable_cores
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
-from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
-from rashomon.harness.files import MIN_FREE_BYTES, write_atomically
-from rashomon.harness.text import counted
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
+from rashomon.common.files import MIN_FREE_BYTES, write_atomically
+from rashomon.common.text import counted
+from rashomon.search.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
 from rashomon.studies.availability.estimate import (
     YEAR_SECONDS,
     Estimate,

@@ -28,15 +28,15 @@ from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.story import has_few_scenarios
 from rashomon.cli.output.terminal import abbreviate_case, console, plain_table, print_plain
 from rashomon.cli.output.verdict import print_verdict
+from rashomon.common.errors import (
+    RashomonError,
+)
+from rashomon.common.text import counted
 from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, narrowest_entries, summarize_accepted
 from rashomon.harness.diagnosis.consistency import consistency_as_json
-from rashomon.harness.errors import (
-    RashomonError,
-)
-from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.outcome import Tally, conclude
 from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
@@ -49,7 +49,7 @@ from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted
+from rashomon.search.executor import RemoteExecutor
 
 _MIN_NAME_WIDTH = 20
 

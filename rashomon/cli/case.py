@@ -14,14 +14,15 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.checking.history.flow_trials import FindingKey
 from rashomon.cli.options import is_verbose
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.cli.output.verdict import print_verdict
+from rashomon.common.errors import RashomonError
+from rashomon.common.fault_catalog import builtin_faults
+from rashomon.common.text import counted
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.errors import RashomonError
-from rashomon.harness.fault_catalog import builtin_faults
-from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.run_result import RunResult
@@ -31,7 +32,6 @@ from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.text import counted
 
 _AWAITED = {
     "setting up": "the cluster has started and can be stopped",

@@ -13,12 +13,12 @@ from rich.markup import escape
 from rich.padding import Padding
 from rich.text import Text
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.isolation.models import describe_models
+from rashomon.checking.checkers.models import MODELS
 from rashomon.cli.output.terminal import console, plain_table
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.isolation.models import describe_models
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import FAULTS
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.spec.nemesis import FaultChoice, FaultStream
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import all_bugs

@@ -18,9 +18,23 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.checking.checkers.check import AUTO, check
+from rashomon.checking.checkers.checker import CheckProgress, Limits
+from rashomon.checking.checkers.isolation.models import NAME as ISOLATION
+from rashomon.checking.checkers.isolation.sql_runs import PARTS, title_of_part
+from rashomon.checking.checkers.limits import with_extra_time
+from rashomon.checking.checkers.models.revisions import Revisions
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.checkers.text.finding_text import describe_operation, first_line, render_bars, time_span
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.formats import open_history, write_history
+from rashomon.checking.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
+from rashomon.checking.history.formats.reader import STANDARD_INPUT, HistoryReader
+from rashomon.checking.history.gc_pause import skip_collections_at_exit
+from rashomon.checking.history.values import parse_json
 from rashomon.cli.check_report import open_for_report, validate_report_path, write_check_report
 from rashomon.cli.options import SECONDS, interruptible
-from rashomon.cli.output.echo import print_notice, warn
 from rashomon.cli.output.json_document import json_text
 from rashomon.cli.output.terminal import (
     VERDICT_STYLE,
@@ -31,22 +45,8 @@ from rashomon.cli.output.terminal import (
     print_line,
     print_plain,
 )
-from rashomon.harness.checkers.check import AUTO, check
-from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.isolation.models import NAME as ISOLATION
-from rashomon.harness.checkers.isolation.sql_runs import PARTS, title_of_part
-from rashomon.harness.checkers.limits import with_extra_time
-from rashomon.harness.checkers.models.revisions import Revisions
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.checkers.text.finding_text import describe_operation, first_line, render_bars, time_span
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.formats import open_history, write_history
-from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
-from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader
-from rashomon.harness.history.gc_pause import skip_collections_at_exit
-from rashomon.harness.history.values import parse_json
+from rashomon.common.echo import print_notice, warn
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
 
 _MAX_PRINTED_OPERATIONS = 50
 """The maximum number of operations of a linearization that are printed. `--json` prints all of them."""

@@ -15,27 +15,27 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.checkers.run.liveness import NO_PROGRESS
+from rashomon.checking.checkers.text.finding_lines import split_finding
 from rashomon.cli.case import print_failure, print_title, run_with_progress
 from rashomon.cli.options import interruptible, is_verbose, results_option, verbose_option
 from rashomon.cli.output.terminal import console, print_finding, print_indented, print_line, print_plain
 from rashomon.cli.output.verdict import print_advice, print_verdict
+from rashomon.common.database_url import is_database_url
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_BAD_INPUT, EXIT_VIOLATION, BadInput, RashomonError
+from rashomon.common.text import counted
 from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.locate import locate_system
-from rashomon.harness.checkers.run.liveness import NO_PROGRESS
-from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.clusters.capabilities import require_namespaces
-from rashomon.harness.database_url import is_database_url
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_BAD_INPUT, EXIT_VIOLATION, BadInput, RashomonError
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict, supports_single_replica
 from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import load_external_system, reject_ignored_keys
-from rashomon.harness.text import counted
 
 if TYPE_CHECKING:
-    from rashomon.harness.explore.real.preliminary import PreliminaryCluster
+    from rashomon.search.real.preliminary import PreliminaryCluster
 
 
 @click.command("check-client")
@@ -62,7 +62,7 @@ def check_client_command(system: str, results: Path) -> None:
     # Check a built-in client. Redis and its Python client must be installed.
     rashomon check-client redis
     """
-    from rashomon.cli.new_system.retrial import can_be_tried, try_and_review  # `run` and `explore` import this module
+    from rashomon.init.drafts.retrial import can_be_tried, try_and_review  # `run` and `explore` import this module
 
     name = locate_system(system, Path())
     if is_database_url(name):

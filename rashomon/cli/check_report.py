@@ -14,14 +14,14 @@ from click.core import ParameterSource
 from rich.console import Console
 from rich.text import Text
 
+from rashomon.checking.checkers.checker import CheckProgress, Limits
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.history.formats.directories import is_history_of_run
+from rashomon.checking.history.formats.reader import STANDARD_INPUT, HistoryReader, open_history
 from rashomon.cli.output.terminal import LiveDisplay
-from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import exists_or_raise, reject_links, write_atomically
-from rashomon.harness.history.formats.directories import is_history_of_run
-from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader, open_history
-from rashomon.harness.history.values import visible
+from rashomon.common.errors import BadInput
+from rashomon.common.files import exists_or_raise, reject_links, write_atomically
+from rashomon.common.text import visible
 
 _END_OF_TITLE = " – Rashomon</title>\n<style>".encode()
 _HEAD_BYTES = 65_536

@@ -10,11 +10,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.harness.checkers.result import CheckResult, worst
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
-from rashomon.harness.history.formats.reader import HistoryReader
-from rashomon.harness.history.operations import OperationCounts, count_operations
+from rashomon.checking.checkers.result import CheckResult, worst
+from rashomon.checking.history.events import HARNESS, NEMESIS, Event
+from rashomon.checking.history.formats.reader import HistoryReader
+from rashomon.checking.history.operations import OperationCounts, count_operations
+from rashomon.common.errors import BadInput
 from rashomon.harness.report.page import MAX_OPERATIONS
 from rashomon.harness.report.run_directory import CheckedFile, RunDirectory, read_run_directory
 from rashomon.harness.report.text import plain_text

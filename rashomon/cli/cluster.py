@@ -9,13 +9,13 @@ from pathlib import Path
 
 import click
 
-from rashomon.cli.output.echo import echo, print_notice
+from rashomon.common.database_url import is_database_url, short_url
+from rashomon.common.echo import echo, print_notice
+from rashomon.common.errors import BadInput
 from rashomon.harness.clusters.detached import commands as detached
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.clusters.detached.controller_client import FaultSummary
 from rashomon.harness.clusters.detached.status import describe_evidence
-from rashomon.harness.database_url import is_database_url, short_url
-from rashomon.harness.errors import BadInput
 from rashomon.node.registry import UnknownName
 
 running_cluster_option = click.option(

@@ -12,11 +12,12 @@ from rich.text import Text
 
 from rashomon.cli.options import interruptible, results_option, systems_option
 from rashomon.cli.output.terminal import VERDICT_STYLE, console, plain_table
+from rashomon.common.errors import BadInput
+from rashomon.common.files import write_atomically
+from rashomon.common.text import capitalize
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.locate import find_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import write_atomically
 from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.report.comparison.page import (
     RunComparison,
@@ -28,7 +29,6 @@ from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.text import capitalize
 
 _SIDES = ("Left run", "Right run")
 _MIN_SIDE_BY_SIDE_WIDTH = 80

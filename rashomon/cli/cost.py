@@ -13,9 +13,9 @@ from rich.text import Text
 
 from rashomon.cli.options import Duration, results_option, systems_option
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented, print_plain
+from rashomon.common.errors import BadInput, RunFailed
+from rashomon.common.files import write_atomically
 from rashomon.harness.campaign.check_traits import check_protocol
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.files import write_atomically
 from rashomon.harness.spec.run import TRANSATLANTIC_DELAY_MS
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.studies.cost import (

@@ -11,9 +11,9 @@ from rashomon.cli.campaign import run_campaign
 from rashomon.cli.compare import compare_systems
 from rashomon.cli.options import interruptible, results_option, verbose_option
 from rashomon.cli.output.terminal import console, print_indented
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.locate import find_campaign
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED
 from rashomon.harness.runs.campaign_junit import record_without_run
 
 _LESSON = (

@@ -13,10 +13,10 @@ from rich.markup import escape
 
 from rashomon.cli.options import results_option
 from rashomon.cli.output.terminal import console, plain_table
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.clusters.machine_usage import free_memory
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
 
 _GIB = 1024**3
 _MIN_DISK_BYTES = 1 * _GIB

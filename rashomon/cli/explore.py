@@ -21,9 +21,9 @@ from rashomon.cli.options import (
 from rashomon.cli.output.json_document import json_option, json_output
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.load import campaign_entries, cluster_names, names_external_system
-from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
+from rashomon.search.budget import ExplorationBudget
 
 _SERVER_MINUTES = 10.0
 

@@ -17,9 +17,7 @@ import yaml
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.analysis.finding_summary import FindingSummary
-from rashomon.analysis.invocation import with_invocation
-from rashomon.analysis.summary import SearchSummary, summarize_state
+from rashomon.checking.history.operations import grouped
 from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.cli.options import executor_and_jobs, interruptible, select_cases
 from rashomon.cli.output.analysis_files import write_analysis
@@ -39,30 +37,32 @@ from rashomon.cli.output.real_findings import FindingPrinter, describe_example, 
 from rashomon.cli.output.real_progress import describe_failures, describe_finding
 from rashomon.cli.output.real_runs import SearchPrinter
 from rashomon.cli.output.terminal import console, print_line, print_plain
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
+from rashomon.common.files import locked
+from rashomon.common.text import capitalize, counted
 from rashomon.faults.membership import without_requirements
 from rashomon.flows.search_state import is_recording
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import consistency_as_json
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.accepted_repeats import repeats_of_accepted
-from rashomon.harness.explore.real.earlier_formats import result_of
-from rashomon.harness.explore.real.estimate import predict_trials
-from rashomon.harness.explore.real.preliminary import PreliminaryCluster
-from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, save_state, start_search
-from rashomon.harness.explore.real.runner import SearchRunner
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
-from rashomon.harness.explore.saved_searches import describe_retried_seeds
-from rashomon.harness.files import locked
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.outcome import CommandOutcome
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory
 from rashomon.harness.sources import short_name, source_of
-from rashomon.harness.text import capitalize, counted
+from rashomon.search.analysis.finding_summary import FindingSummary
+from rashomon.search.analysis.invocation import with_invocation
+from rashomon.search.analysis.summary import SearchSummary, summarize_state
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.real.accepted_repeats import repeats_of_accepted
+from rashomon.search.real.earlier_formats import result_of
+from rashomon.search.real.estimate import predict_trials
+from rashomon.search.real.preliminary import PreliminaryCluster
+from rashomon.search.real.resume import STATE, Resumption, find_resumption, new_state, save_state, start_search
+from rashomon.search.real.runner import SearchRunner
+from rashomon.search.real.search import Search
+from rashomon.search.real.subject import Entry, Subject, load_entry, make_subjects
+from rashomon.search.saved_searches import describe_retried_seeds
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default

@@ -14,11 +14,11 @@ from rashomon.cli.options import select_cases
 from rashomon.cli.output.ci import campaign_name, publish_blocked
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import console, print_plain
+from rashomon.common.errors import BadInput, RashomonError
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.errors import BadInput, RashomonError
-from rashomon.harness.explore.real.subject import Entry, load_entry
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.spec.run import RunSpec
+from rashomon.search.real.subject import Entry, load_entry
 from rashomon.simulation.generate.servers import ExploredServers, explored_cases, server_entries
 from rashomon.simulation.simulator.programs.clock_choice import why_no_virtual_time
 

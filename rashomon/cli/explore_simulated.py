@@ -18,6 +18,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.checking.checkers.text.finding_lines import describe_kind, split_finding
 from rashomon.cli.explore_servers import check_servers
 from rashomon.cli.options import (
     executor_and_jobs,
@@ -41,17 +42,16 @@ from rashomon.cli.output.terminal import (
     print_finding,
     print_plain,
 )
+from rashomon.common.errors import RunFailed
+from rashomon.common.files import locked
+from rashomon.common.text import counted
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import SEARCH_STATE, Overrides, load_campaign
-from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.text import counted
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore.coverage import Coverage
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.simulation.explore.resume import find_starts

@@ -11,13 +11,13 @@ from typing import Any, Literal, cast, get_args, get_origin
 import click
 from pydantic.fields import FieldInfo
 
+from rashomon.checking.history.gc_pause import skip_collections_at_exit
 from rashomon.cli.cluster import print_fault, running_cluster_option
-from rashomon.cli.output.echo import print_notice
+from rashomon.common.echo import print_notice
+from rashomon.common.errors import EXIT_UNKNOWN, BadInput
+from rashomon.common.fault_catalog import fault_class, fault_traits
 from rashomon.faults.fault import Fault
 from rashomon.harness.clusters.detached import faults as detached_faults
-from rashomon.harness.errors import EXIT_UNKNOWN, BadInput
-from rashomon.harness.fault_catalog import fault_class, fault_traits
-from rashomon.harness.history.gc_pause import skip_collections_at_exit
 from rashomon.node.registry import UnknownName
 
 _METAVARS: dict[object, str] = {int: "N", float: "NUMBER", str: "TEXT"}

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from rashomon.common.errors import EXIT_RUN_FAILED, BadInput
+from rashomon.common.text import visible
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput
-from rashomon.harness.history.values import visible
 from rashomon.harness.in_runner import is_in_runner
 
 if TYPE_CHECKING:

@@ -12,42 +12,42 @@ from typing import Any
 
 import click
 
-from rashomon.cli.compose.choice import Guess
-from rashomon.cli.compose.ports import database_at
-from rashomon.cli.compose.summary import (
-    describe_choice,
-    describe_services,
-    warnings_about,
-    warnings_about_stores,
-)
-from rashomon.cli.new_system import clients
-from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
-from rashomon.cli.new_system.examples import client_from_examples, first_example, read_examples, suggest_examples
-from rashomon.cli.new_system.passwords import (
-    describe_passwords,
-    environment_with,
-    learn_passwords_of_file,
-    without_passwords,
-)
-from rashomon.cli.new_system.promise import CONSISTENCY_MODELS, promised_keys
-from rashomon.cli.new_system.promotions import check_promotions, with_operator_commands
-from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
-from rashomon.cli.new_system.restarts import check_restarts
-from rashomon.cli.new_system.review import print_review, problems_of
-from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
-from rashomon.cli.new_system.start_lines import setup_from_start_lines
-from rashomon.cli.new_system.templates import HEADING, as_yaml
-from rashomon.cli.output.echo import echo
-from rashomon.examples.kept_cluster import keeping_cluster
-from rashomon.harness.database_url import parse_url
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.values import visible
+from rashomon.common.database_url import parse_url
+from rashomon.common.echo import echo
+from rashomon.common.errors import BadInput
+from rashomon.common.text import visible
 from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.passwords import learn_passwords
 from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas, replica_lines
-from rashomon.start_files.procfile import has_start_lines
+from rashomon.init.compose.choice import Guess
+from rashomon.init.compose.ports import database_at
+from rashomon.init.compose.summary import (
+    describe_choice,
+    describe_services,
+    warnings_about,
+    warnings_about_stores,
+)
+from rashomon.init.drafts import clients
+from rashomon.init.drafts.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
+from rashomon.init.drafts.examples import client_from_examples, first_example, read_examples, suggest_examples
+from rashomon.init.drafts.passwords import (
+    describe_passwords,
+    environment_with,
+    learn_passwords_of_file,
+    without_passwords,
+)
+from rashomon.init.drafts.promise import CONSISTENCY_MODELS, promised_keys
+from rashomon.init.drafts.promotions import check_promotions, with_operator_commands
+from rashomon.init.drafts.replicas import ComposeSetup, Ports, ReplicaSetup
+from rashomon.init.drafts.restarts import check_restarts
+from rashomon.init.drafts.review import print_review, problems_of
+from rashomon.init.drafts.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
+from rashomon.init.drafts.start_lines import setup_from_start_lines
+from rashomon.init.drafts.templates import HEADING, as_yaml
+from rashomon.init.start_files.procfile import has_start_lines
+from rashomon.init.trials.kept_cluster import keeping_cluster
 
 _NO_VERSION = (
     "{}.yaml has no `version`: add a command that prints the product's version, so that each run can store it."

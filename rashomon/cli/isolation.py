@@ -16,17 +16,17 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.checking.checkers.isolation.models import MODEL_OF
+from rashomon.checking.checkers.isolation.settings import level_of_setting
+from rashomon.checking.history.scenes import SceneReport
+from rashomon.checking.history.sql_levels import SQL_LEVELS
 from rashomon.cli.options import interruptible
 from rashomon.cli.output.scenes import print_reports, save_findings
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented, print_line, print_plain
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.locate import locate_system
-from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.isolation.settings import level_of_setting
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.scenes import SceneReport
-from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.scenes.levels import checked_models

@@ -22,11 +22,11 @@ from typing import Any, NoReturn
 
 import click
 
+from rashomon.checking.history.gc_pause import garbage_collection_paused
 from rashomon.cli.options import signals_interrupt
+from rashomon.common.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, NOTICES, RashomonError
+from rashomon.common.text import visible
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, NOTICES, RashomonError
-from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.values import visible
 from rashomon.node.registry import unknown_name
 from rashomon.secrets.redact import redact_input
 

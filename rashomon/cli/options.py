@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from rashomon.harness.database_url import mentions_database_url
-from rashomon.harness.errors import BadInput
+from rashomon.common.database_url import mentions_database_url
+from rashomon.common.errors import BadInput
 
 if TYPE_CHECKING:
-    from rashomon.harness.explore.executor import RemoteExecutor
     from rashomon.harness.spec.run import RunSpec
+    from rashomon.search.executor import RemoteExecutor
 
 RESULTS = Path("results")
 _VERBOSE = "rashomon.verbose"
@@ -200,7 +200,7 @@ def executor_and_jobs(executor: str, jobs: int | None) -> Iterator[tuple[RemoteE
     The executor is None if the runs use processes on this machine.
     """
     if executor == "processes":
-        from rashomon.harness.checkers.limits import usable_cores  # slow to import
+        from rashomon.checking.checkers.limits import usable_cores  # slow to import
 
         yield None, jobs or usable_cores()
         return
@@ -213,7 +213,7 @@ def executor_and_jobs(executor: str, jobs: int | None) -> Iterator[tuple[RemoteE
         raise BadInput(
             "--jobs applies only to local processes: remove it, and set the parallelism when you start the Dask workers"
         )
-    from rashomon.harness.explore.dask_executor import DaskExecutor  # not needed by most commands
+    from rashomon.search.dask_executor import DaskExecutor  # not needed by most commands
 
     with DaskExecutor(address) as workers:
         yield workers, workers.jobs

@@ -15,6 +15,8 @@ from pathlib import Path
 import click
 
 from rashomon.cli.options import interruptible
+from rashomon.common.errors import BadInput, RunFailed, announce
+from rashomon.common.text import counted, visible
 from rashomon.faults.cluster import CLIENT
 from rashomon.flows.har.exchanges import LiteralRequest
 from rashomon.flows.har.har_writer import HarWriter, ProxiedExchange
@@ -23,11 +25,8 @@ from rashomon.flows.har.routes import route_of
 from rashomon.harness.clusters.detached.commands import require_none_up
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.networks.outside import describe_all
-from rashomon.harness.errors import BadInput, RunFailed, announce
-from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import counted
 
 _LOOPBACK = "127.0.0.1"
 _CONNECT_SECONDS = 10.0

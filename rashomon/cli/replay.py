@@ -17,6 +17,8 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.checkers.run.invariants import ReportedViolations
+from rashomon.checking.checkers.text.finding_lines import describe_kind, is_invariant
 from rashomon.cli.case import print_network, run_case
 from rashomon.cli.options import (
     cluster_option,
@@ -30,10 +32,8 @@ from rashomon.cli.options import (
 from rashomon.cli.output.ci import publish, publish_junit, run_fields, summarize_runs
 from rashomon.cli.output.json_document import JsonFields, json_option, json_output
 from rashomon.cli.output.terminal import console, print_plain
+from rashomon.common.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.run.invariants import ReportedViolations
-from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant
-from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.outcome import ExecutedRun, Tally, conclude, conclude_runs
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult

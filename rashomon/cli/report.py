@@ -10,12 +10,12 @@ from pathlib import Path
 
 import click
 
+from rashomon.checking.checkers.run.stored_outcome import describe_lost_operations
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.formats.directories import RUN_HISTORY
 from rashomon.cli.options import RESULTS, run_argument
-from rashomon.harness.checkers.run.stored_outcome import describe_lost_operations
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.files import reject_links
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.formats.directories import RUN_HISTORY
+from rashomon.common.errors import BadInput, RunFailed
+from rashomon.common.files import reject_links
 from rashomon.harness.report import write_report
 from rashomon.harness.report.run_directory import read_results
 

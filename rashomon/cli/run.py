@@ -31,6 +31,11 @@ from rashomon.cli.options import (
 )
 from rashomon.cli.output.json_document import JsonFields, json_option, json_output
 from rashomon.cli.output.terminal import console, print_plain
+from rashomon.common.errors import (
+    EXIT_AS_EXPECTED,
+    BadInput,
+)
+from rashomon.common.text import counted
 from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import (
@@ -43,15 +48,10 @@ from rashomon.harness.campaign.load import (
     reject_ignored_overrides,
 )
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.errors import (
-    EXIT_AS_EXPECTED,
-    BadInput,
-)
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.text import counted
 
 
 @click.command("run")

@@ -20,6 +20,9 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.checking.checkers.text.finding_lines import describe_kind, split_finding
+from rashomon.checking.checkers.text.finding_text import first_line
 from rashomon.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     executor_and_jobs,
@@ -32,14 +35,11 @@ from rashomon.cli.options import (
     systems_option,
 )
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_finding, print_plain
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.files import locked
+from rashomon.common.errors import RunFailed
+from rashomon.common.files import locked
+from rashomon.common.text import counted
 from rashomon.harness.runs.directories import make_results_directory
-from rashomon.harness.text import counted
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding
 from rashomon.simulation.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.simulation.selftest.attribution import Attribution

@@ -15,6 +15,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.checking.checkers.text.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.cli.options import (
     SECONDS_UP_TO_A_DAY,
     executor_and_jobs,
@@ -28,12 +30,10 @@ from rashomon.cli.output.ci import publish, run_fields
 from rashomon.cli.output.json_document import JsonFields, json_option, json_output
 from rashomon.cli.output.story import print_explanation
 from rashomon.cli.output.terminal import LiveDisplay, console, print_finding, print_plain
+from rashomon.common.errors import EXIT_RUN_FAILED, BadInput
+from rashomon.common.text import counted
 from rashomon.harness.campaign.case_names import SHRUNK
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant, split_finding
-from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput
-from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.outcome import ExecutedRun, Tally, conclude
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.narration.details import narrate_details, narrate_servers
@@ -45,8 +45,8 @@ from rashomon.harness.runs.directories import check_results_writable, make_run_d
 from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.search.executor import RemoteExecutor
 from rashomon.simulation.explore.save import from_recording
 from rashomon.simulation.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.simulation.shrink.budget import EXTRA_SECONDS, ShrinkBudget

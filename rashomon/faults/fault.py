@@ -38,7 +38,7 @@ For maintainers: adding a built-in fault
 4. Measure the effect in `verify`. If it cannot be measured, return `effective=None`, never a guess.
    `measure_links` and `measure_replicas` in `faults/probing.py` skip the targets that other faults affect, and their
    `evidence` writes a sentence such as "2 of 2 links ...".
-5. Add the fault to `FAULTS` in `harness/fault_catalog.py`, next to the others of its category.
+5. Add the fault to `FAULTS` in `common/fault_catalog.py`, next to the others of its category.
 6. In `tests/faults/test_faults.py`, add the fault's name at the same position in `test_names_and_summaries`, or in a
    list that this test uses, such as `LINK_FAULTS`. Also add the fault to `EVERY_FAULT`. Those tests inject and heal it
    on `tests/support/fake_cluster.py`, and expect negative evidence, beginning with "0 of", if it has no effect.
@@ -56,7 +56,7 @@ The job is done when these commands pass, and both runs say that the fault was v
     .venv/bin/rashomon run /tmp/try.yaml --cluster local
     make lint test-fast
 
-The search in real systems uses the fault only once `harness/explore/real/playbook.yaml` has a pattern for it. A fault
+The search in real systems uses the fault only once `search/real/playbook.yaml` has a pattern for it. A fault
 that needs a new kind of claim also has to extend `faults/cluster.py`, `faults/context.py` and each cluster.
 """
 

@@ -80,7 +80,7 @@ class RealDisks(Protocol):
     def lost_files(self, replica: str) -> list[dict[str, Any]]:
         """Return a measurement for each file that the replica's last power loss rolled back. Empty for a built-in replica.
 
-        The keys are `replica`, `file` and `lost_bytes`. `history/faults.py` reads these, and the optional keys.
+        The keys are `replica`, `file` and `lost_bytes`. `checking/history/faults.py` reads these, and the optional keys.
         """
 
     def begin_crash(

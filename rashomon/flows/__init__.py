@@ -22,7 +22,7 @@ The path of a flow:
    flows.
 5. `trials.py` executes a schedule, with holds or with `faults.py`. It waits for the work that follows a response
    (`quiet_period.py`), unless `survey.py` has ruled such work out. Each trial is one operation in the history
-   (`harness/history/flow_trials.py`). `steps.py` sends the requests, and `database/` reads the changed rows from a
+   (`checking/history/flow_trials.py`). `steps.py` sends the requests, and `database/` reads the changed rows from a
    journal that triggers fill.
 6. `checkers/` compares each trial with the serial trials, and groups the differences by cause. A cause becomes a
    finding once the examiner has repeated its schedule and its serial orders. `summary.py` and `lanes.py` add to the

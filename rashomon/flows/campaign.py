@@ -6,6 +6,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, cast
 
+from rashomon.checking.history.flow_trials import STEP_FAULTS, TRIAL
+from rashomon.common.fault_catalog import fault_traits
+from rashomon.common.text import join_names
+from rashomon.common.yaml_document import validation_error
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import RunContext
 from rashomon.faults.targets import targets_in
@@ -13,8 +17,6 @@ from rashomon.flows.har.reader import recording_of
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.campaign.extension_rules import WorkloadRules
 from rashomon.harness.campaign.ignored_settings import OPTIONS_FOR_ONE_MESSAGE
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import STEP_FAULTS, TRIAL
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
@@ -24,8 +26,6 @@ from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import join_names
-from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
 _DURATION_SECONDS = 600.0

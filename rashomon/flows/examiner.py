@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from itertools import count, cycle, filterfalse
 
+from rashomon.checking.history.flow_trials import FlowTrial, PlannedRequest, Schedule
 from rashomon.faults.randomness import rng_for
 from rashomon.flows.checkers.causes import RaceCause, find_causes, is_proved, rules_out_luck, unproved_damage
 from rashomon.flows.checkers.evidence import is_chance
@@ -20,7 +21,6 @@ from rashomon.flows.checkers.serial import REPETITIONS, Deviation, Order
 from rashomon.flows.messages import common_messages, renumbered
 from rashomon.flows.steps import DataRenewed, StepFailed
 from rashomon.flows.trials import OutOfTime, SetupFailed, TrialRunner
-from rashomon.harness.history.flow_trials import FlowTrial, PlannedRequest, Schedule
 
 _TRIES_AT_ONCE = 40
 _MIN_TRIES_AT_ONCE = 10

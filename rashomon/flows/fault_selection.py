@@ -19,12 +19,12 @@ from enum import IntEnum
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import HoldPoint, StepFault, TrialMessage
+from rashomon.checking.history.operations import grouped
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.flows.messages import middle_rounds
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS, TRANSACTION_STARTS
 from rashomon.harness.engine.step_faults import steps_at_message
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import HoldPoint, StepFault, TrialMessage
-from rashomon.harness.history.operations import grouped
 
 _MAX_COMMIT_ROUNDS = 12
 """All commits have the same text, so only many of them are taken for a loop."""

@@ -16,6 +16,9 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import repeat
 
+from rashomon.checking.history.flow_trials import HoldPoint, Schedule, StepFault, TrialResult
+from rashomon.checking.history.request_steps import Exchange
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import CLIENT
 from rashomon.flows.checkers.refusals import is_success
 from rashomon.flows.steps import StepSender, TrialSteps
@@ -24,9 +27,6 @@ from rashomon.harness.engine.exchanges import between, by_service
 from rashomon.harness.engine.runtime import drive
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import HoldPoint, Schedule, StepFault, TrialResult
-from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.spec.run import FaultChoice
 
 _WORKER_SECONDS = 1.0

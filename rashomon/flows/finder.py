@@ -8,11 +8,11 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
+from rashomon.checking.history.flow_trials import FlowEnd, Schedule
 from rashomon.flows.examiner import FlowExaminer
 from rashomon.flows.steps import StepFailed
 from rashomon.flows.trials import OutOfTime
 from rashomon.flows.workload import FlowsOptions
-from rashomon.harness.history.flow_trials import FlowEnd, Schedule
 
 _REVISIT_SECONDS = 30.0
 _STEPS_BETWEEN_REVISITS = 5

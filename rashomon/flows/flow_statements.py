@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from rashomon.harness.history.flow_trials import FlowTrial, TrialResult
+from rashomon.checking.history.flow_trials import FlowTrial, TrialResult
 
 _MARK = "#"
 

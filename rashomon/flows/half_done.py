@@ -18,6 +18,7 @@ from collections.abc import Collection, Iterator
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import Schedule
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.flows.checkers.causes import find_causes
 from rashomon.flows.checkers.evidence import problems_of_serial_trials
@@ -34,7 +35,6 @@ from rashomon.flows.finder import FlowFinder
 from rashomon.flows.messages import IN_LOOP, common_messages, renumbered
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.history.flow_trials import Schedule
 
 _NO_TIME = "the time was up, and the message changes no data"
 _CONFIRMATION_SECONDS = 60.0

@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import HoldPoint, TrialMessage
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS
-from rashomon.harness.history.flow_trials import HoldPoint, TrialMessage
 
 
 class Chance(Enum):

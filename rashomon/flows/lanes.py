@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Literal
 
+from rashomon.checking.history.flow_trials import ActionResponse, FlowTrial, TrialMessage
+from rashomon.checking.history.request_steps import name_of
 from rashomon.harness.clusters.executables.statements import MAX_WHOLE_LENGTH
-from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, TrialMessage
-from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.report.text import plain_text, value_text
 
 _MAX_UNFOLDED_ROWS = 40

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from rashomon.harness.history.flow_trials import HoldPoint, TrialMessage
+from rashomon.checking.history.flow_trials import HoldPoint, TrialMessage
 
 MAX_ROUNDS = 4
 """A statement in a loop is tested in this many first rounds, and in the last round."""

@@ -14,6 +14,18 @@ from typing import Any, cast
 
 import msgspec
 
+from rashomon.checking.history.flow_trials import (
+    AcceptedFinding,
+    FlowEnd,
+    FlowPlan,
+    PairProgress,
+    PlannedRequest,
+    RefusalPattern,
+    Schedule,
+    flow_event,
+)
+from rashomon.checking.history.request_steps import name_of
+from rashomon.common.text import join_names
 from rashomon.faults.fault import RunContext
 from rashomon.flows.checkers.causes import MAX_CHANCE
 from rashomon.flows.checkers.refusals import describe_response
@@ -35,21 +47,9 @@ from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.history.flow_trials import (
-    AcceptedFinding,
-    FlowEnd,
-    FlowPlan,
-    PairProgress,
-    PlannedRequest,
-    RefusalPattern,
-    Schedule,
-    flow_event,
-)
-from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import Flow
-from rashomon.harness.text import join_names
 
 _RETRY_SECONDS = 0.5
 _SETTLING_SECONDS = 2.0

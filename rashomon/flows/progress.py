@@ -6,13 +6,13 @@ import logging
 from collections import deque
 from typing import Protocol, runtime_checkable
 
+from rashomon.checking.history.flow_trials import FindingKey
+from rashomon.common.text import counted
 from rashomon.flows.checkers.checker import finding_of
 from rashomon.flows.checkers.details import key_of_race
 from rashomon.flows.checkers.harm import Harm
 from rashomon.flows.checkers.merging import MergedCause, merge_causes
 from rashomon.flows.checkers.serial import SerialModel
-from rashomon.harness.history.flow_trials import FindingKey
-from rashomon.harness.text import counted
 
 _log = logging.getLogger(__name__)
 

@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from rashomon.checking.history.flow_trials import READING_METHODS, Schedule, TrialMessage
+from rashomon.common.text import list_first
 from rashomon.flows.checkers.serial import Order, orders_of
 from rashomon.flows.examiner import FlowExaminer
 from rashomon.flows.finder import FlowFinder
@@ -20,8 +22,6 @@ from rashomon.flows.hold_selection import Chance, holds_against_request, holds_a
 from rashomon.flows.messages import IN_LOOP, common_messages, middle_rounds
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS
-from rashomon.harness.history.flow_trials import READING_METHODS, Schedule, TrialMessage
-from rashomon.harness.text import list_first
 
 _MAX_LISTED = 5
 _AT_ONCE_SECONDS = 5.0

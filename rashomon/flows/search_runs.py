@@ -12,6 +12,19 @@ from typing import Any
 
 import msgspec
 
+from rashomon.checking.checkers.run.conditions import OPERATIONS_WORKED, causes_first
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.flow_trials import (
+    FLOWS,
+    STEP_FAULTS,
+    FindingKey,
+    RecordedFlow,
+    Schedule,
+    UnfinishedRecording,
+    find_flows,
+)
+from rashomon.common.text import counted, join_names
 from rashomon.faults.traits import OptionsByName
 from rashomon.flows.checkers.causes import find_causes
 from rashomon.flows.checkers.checker import FlowsChecker
@@ -29,27 +42,14 @@ from rashomon.flows.search_state import (
     is_recording,
     number_of_finding,
 )
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, causes_first
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.explore.real.choice import FaultItem, RunChoice
-from rashomon.harness.explore.real.flow_search import FlowSearch
-from rashomon.harness.explore.real.state import Run, SearchState, Version
-from rashomon.harness.explore.real.subject import Subject
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.flow_trials import (
-    FLOWS,
-    STEP_FAULTS,
-    FindingKey,
-    RecordedFlow,
-    Schedule,
-    UnfinishedRecording,
-    find_flows,
-)
 from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.real import MakePhases
-from rashomon.harness.text import counted, join_names
+from rashomon.search.real.choice import FaultItem, RunChoice
+from rashomon.search.real.flow_search import FlowSearch
+from rashomon.search.real.state import Run, SearchState, Version
+from rashomon.search.real.subject import Subject
+from rashomon.search.real.trials import RunOutcome, Trial
 
 _MAX_SECONDS = 3600
 """The limit of a flow's run if the search has no time limit."""

@@ -8,11 +8,11 @@ from typing import Any, Literal, NamedTuple
 
 from pydantic import BaseModel
 
+from rashomon.checking.history.flow_trials import FindingKey, PairProgress, Schedule, UnfinishedRecording
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.explore.real.state import SearchFinding, SearchState
-from rashomon.harness.explore.real.subject import Subject
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.flow_trials import FindingKey, PairProgress, Schedule, UnfinishedRecording
+from rashomon.search.real.state import SearchFinding, SearchState
+from rashomon.search.real.subject import Subject
+from rashomon.search.real.trials import RunOutcome, Trial
 
 
 @dataclass(frozen=True)

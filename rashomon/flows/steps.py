@@ -16,13 +16,13 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+from rashomon.checking.history.flow_trials import ActionResponse, FlowTrial, Lookup, ObservedValue, PlannedRequest
 from rashomon.flows.checkers.fields import json_or_text
 from rashomon.flows.checkers.refusals import describe_response, is_success
 from rashomon.flows.database.client import SqlError
 from rashomon.flows.database.observers import DatabaseObservers
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.assertions import run_command
-from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Lookup, ObservedValue, PlannedRequest
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.http_requests import NotDone

@@ -8,12 +8,12 @@ from typing import Any
 
 import msgspec
 
+from rashomon.checking.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, find_flows
+from rashomon.checking.history.operations import grouped
+from rashomon.checking.history.values import as_list
 from rashomon.flows.checkers.details import RaceDetails, details_of
 from rashomon.flows.flow_statements import with_whole_statements
 from rashomon.flows.lanes import TrialLanes, lay_out_trial
-from rashomon.harness.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, find_flows
-from rashomon.harness.history.operations import grouped
-from rashomon.harness.history.values import as_list
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
 from rashomon.harness.report.page import ReportSection
 from rashomon.harness.report.run_directory import RunDirectory

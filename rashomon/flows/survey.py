@@ -11,11 +11,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import FlowPlan, PlannedRequest
 from rashomon.flows.quiet_period import FIRST_QUIET_SECONDS
 from rashomon.flows.steps import StepFailed, StepSender, WrittenSteps
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
 from rashomon.harness.engine.traffic import RequestTraffic, signature_of
-from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
 
 
 class _SurveyStep(NamedTuple):

@@ -16,6 +16,20 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from rashomon.checking.history.flow_trials import (
+    TRIAL,
+    ActionResponse,
+    FlowEnd,
+    FlowTrial,
+    HoldPoint,
+    Overlap,
+    PlannedRequest,
+    Schedule,
+    TrialResult,
+    as_json,
+)
+from rashomon.checking.history.request_steps import name_of
+from rashomon.common.text import join_names, shorten
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.flows.checkers.causes import are_related
 from rashomon.flows.checkers.jobs import job_states
@@ -29,21 +43,7 @@ from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.polls import MessageKind
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.traffic import POLL_SECONDS, RequestTraffic
-from rashomon.harness.history.flow_trials import (
-    TRIAL,
-    ActionResponse,
-    FlowEnd,
-    FlowTrial,
-    HoldPoint,
-    Overlap,
-    PlannedRequest,
-    Schedule,
-    TrialResult,
-    as_json,
-)
-from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.http.flows import Flow
-from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.node.protocol import Outcome
 

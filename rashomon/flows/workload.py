@@ -6,7 +6,7 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.history.flow_trials import FLOWS, TRIAL
+from rashomon.checking.history.flow_trials import FLOWS, TRIAL
 from rashomon.harness.workloads.workload import Workload, WorkloadOptions
 from rashomon.node.machine import Operation
 

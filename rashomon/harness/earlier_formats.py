@@ -16,10 +16,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
-from rashomon.harness.checkers.run.invariants import INVARIANTS_KEPT
-from rashomon.harness.history import counts
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.checking.checkers.anomalies import IGNORED_ON_MISSING_KEY
+from rashomon.checking.checkers.run.invariants import INVARIANTS_KEPT
+from rashomon.checking.history import counts
+from rashomon.checking.history.events import HARNESS, Event
 
 _KEYS = {
     "cell": "case",

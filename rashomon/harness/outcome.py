@@ -18,18 +18,18 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
 
+from rashomon.checking.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.checking.checkers.result import CheckResult, Verdict, worst
+from rashomon.checking.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA, Conditions
+from rashomon.checking.checkers.run.fault_evidence import UNTRACKED_FILES, FaultsChecker
+from rashomon.checking.checkers.run.liveness import Liveness
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.common.errors import EXIT_INTERRUPTED, EXIT_RUN_FAILED, most_severe_exit_code
+from rashomon.common.text import counted, join_names
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
-from rashomon.harness.checkers.result import CheckResult, Verdict, worst
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA, Conditions
-from rashomon.harness.checkers.run.fault_evidence import UNTRACKED_FILES, FaultsChecker
-from rashomon.harness.checkers.run.liveness import Liveness
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.errors import EXIT_INTERRUPTED, EXIT_RUN_FAILED, most_severe_exit_code
 from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted, join_names
 
 SetAside = Literal[
     "operations",

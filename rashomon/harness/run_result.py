@@ -10,14 +10,14 @@ from dataclasses import KW_ONLY, asdict, dataclass, field, fields, is_dataclass
 from pathlib import Path
 from typing import Any, Literal
 
+from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.checking.checkers.result import CheckResult, Finding, Verdict
+from rashomon.checking.checkers.run.error_counts import ErrorCount
+from rashomon.checking.history.counts import Counts, RunCounts
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.message_counts import MessageCounts
+from rashomon.checking.history.operations import OperationCounts
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
-from rashomon.harness.checkers.run.error_counts import ErrorCount
-from rashomon.harness.history.counts import Counts, RunCounts
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.message_counts import MessageCounts
-from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.spec.run import Named, SystemSpec
 
 FORMAT = 2

@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from rashomon.common.database_url import is_database_url, normalize, short_url
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, SIMULATED_SERVERS, ClusterKind, program_cluster_kind
-from rashomon.harness.database_url import is_database_url, normalize, short_url
-from rashomon.harness.errors import BadInput
 from rashomon.node.registry import find_code
 
 MAELSTROM = "maelstrom"

@@ -18,10 +18,6 @@ from pathlib import Path
 
 from flask import Flask, Response, request
 
-from rashomon.analysis.analysis import analyze_saved_search
-from rashomon.analysis.page import ANALYSIS_FILE, analysis_page, analysis_script, is_analysis_of
-from rashomon.harness.explore.real.earlier_formats import read_state
-from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.report.comparison.page import comparison_page
 from rashomon.harness.report.comparison.run import read_compared_run
 from rashomon.harness.report.index import COMPARISON
@@ -37,6 +33,10 @@ from rashomon.home.page import HomePage, home_policy, render_page
 from rashomon.home.query import HomeQuery
 from rashomon.home.server import find_path, make_app
 from rashomon.home.times import LocalClock
+from rashomon.search.analysis.analysis import analyze_saved_search
+from rashomon.search.analysis.page import ANALYSIS_FILE, analysis_page, analysis_script, is_analysis_of
+from rashomon.search.real.earlier_formats import read_state
+from rashomon.search.real.resume import STATE
 
 _SCAN_WAIT_SECONDS = 0.7
 _PAGES_OF_A_DIRECTORY = ("index.html", "report.html")

@@ -20,17 +20,14 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from rashomon.analysis.summary import SystemSummary, saved_names, summarize_state
+from rashomon.checking.checkers.result import Verdict, worst
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.common.errors import EXIT_AS_EXPECTED, BadInput
+from rashomon.common.files import is_locked, read_end, reject_links
+from rashomon.common.text import capitalize, counted, list_first, visible
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.campaign.expectation import anomaly_name
-from rashomon.harness.checkers.result import Verdict, worst
-from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
-from rashomon.harness.errors import EXIT_AS_EXPECTED, BadInput
-from rashomon.harness.explore.real.earlier_formats import read_state
-from rashomon.harness.explore.real.resume import STATE
-from rashomon.harness.files import is_locked, read_end, reject_links
-from rashomon.harness.history.values import visible
 from rashomon.harness.report.directory_cache import CachedEntry, DirectoryCache, find_directories
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN
@@ -55,9 +52,11 @@ from rashomon.harness.report.text import (
     shorten_with_length,
 )
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.text import capitalize, counted, list_first
 from rashomon.home.entry import ExploredCase, ResultEntry, start_time
 from rashomon.home.overview import Overview
+from rashomon.search.analysis.summary import SystemSummary, saved_names, summarize_state
+from rashomon.search.real.earlier_formats import read_state
+from rashomon.search.real.resume import STATE
 from rashomon.simulation.selftest import table as selftest
 
 CACHE_FILE = ".home-cache.json"

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from rashomon.checking.history.events import Event, SavedHistory, last_time
+from rashomon.checking.history.faults import RecordedInjection, find_injections
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval, read_notes, read_roles
-from rashomon.harness.history.events import Event, SavedHistory, last_time
-from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page_data import page_data, performance_figures
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from posixpath import join
 from typing import Literal, NamedTuple
 
+from rashomon.checking.history.operations import grouped
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, tables_of_runs
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.index import describe_campaign, latest_runs
 from rashomon.home.entry import ExploredCase, ResultEntry, directory_url
 

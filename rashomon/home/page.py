@@ -11,9 +11,9 @@ from functools import cached_property
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from rashomon.harness.history.operations import grouped
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import counted
 from rashomon.harness.report.render import policy, render, scripts, style
-from rashomon.harness.text import counted
 from rashomon.home.entry import ResultEntry, directory_url
 from rashomon.home.overview import FINDING_LABELS, CampaignState, Overview, TrackedFinding
 from rashomon.home.query import KIND_FILTERS, VERDICT_FILTERS, VIEWS, HomeQuery

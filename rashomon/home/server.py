@@ -15,7 +15,7 @@ from pathlib import Path
 from flask import Flask, Response, redirect, render_template_string, request, send_from_directory
 from werkzeug.security import safe_join
 
-from rashomon.harness.history.values import visible
+from rashomon.common.text import visible
 from rashomon.harness.report.render import policy, scripts
 from rashomon.node.server import reject_browser_requests
 

@@ -14,7 +14,7 @@ not use clocks, random numbers or the iteration order of a set.
 For maintainers: adding a built-in state machine
 
 1. Write a subclass of `Machine` in `node/machines/`, and register it in `node/machines/__init__.py`.
-2. Add a model (`harness/checkers/models/model.py`) and a workload (`harness/workloads/workload.py`) for it.
+2. Add a model (`checking/checkers/models/model.py`) and a workload (`harness/workloads/workload.py`) for it.
 3. Add that workload to `campaigns/gallery.yaml`, and run `make reference`.
 """
 

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from rashomon.harness.api.campaigns import CampaignCase
-    from rashomon.harness.api.cluster import InteractiveCluster
+    from rashomon.api.campaigns import CampaignCase
+    from rashomon.api.cluster import InteractiveCluster
 
 _RANDOM = "random"
 _MARKER = (
@@ -86,7 +86,7 @@ class _PlainImports:
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
-    for notice in getattr(sys.modules.get("rashomon.harness.api.campaigns"), "runner_notices", ()):
+    for notice in getattr(sys.modules.get("rashomon.api.campaigns"), "runner_notices", ()):
         terminalreporter.write_line(f"rashomon: {notice}")
     if (seed := config.option.rashomon_seed) is not None:
         terminalreporter.write_line(f"rashomon: to repeat these cases, use --rashomon-seed={seed}")
@@ -162,7 +162,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         return
     report = outcome.get_result()
     # An exception can be one of Rashomon's only if the module that defines them has been imported.
-    if call.excinfo is not None and report.failed and "rashomon.harness.errors" in sys.modules:
+    if call.excinfo is not None and report.failed and "rashomon.common.errors" in sys.modules:
         from rashomon.pytest_plugin.reporting import rewrite_report
 
         rewrite_report(report, item, call.excinfo)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.api.cluster import InteractiveCluster, cluster
+from rashomon.api.cluster import InteractiveCluster, cluster
 from rashomon.pytest_plugin.collection import base_directory
 
 

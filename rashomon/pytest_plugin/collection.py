@@ -10,9 +10,9 @@ from typing import NoReturn
 
 import pytest
 
-from rashomon.harness.api.campaigns import Campaign, CampaignCase, load_cases, make_overrides, split_cases
+from rashomon.api.campaigns import Campaign, CampaignCase, load_cases, make_overrides, split_cases
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.errors import BadInput
 from rashomon.node.registry import unknown_name
 
 _OPTIONS = ("seed", "cluster", "duration_seconds", "replicas", "only")

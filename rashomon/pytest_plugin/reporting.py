@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.errors import MissingAbility, RashomonError, UnexpectedVerdict
+from rashomon.common.errors import MissingAbility, RashomonError, UnexpectedVerdict
 
 
 def rewrite_report(report: pytest.TestReport, item: pytest.Item, raised: pytest.ExceptionInfo[BaseException]) -> None:

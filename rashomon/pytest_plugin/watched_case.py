@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from rashomon.harness.api.campaigns import CampaignCase
-from rashomon.harness.errors import UnexpectedVerdict
+from rashomon.api.campaigns import CampaignCase
+from rashomon.common.errors import UnexpectedVerdict
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_results import CampaignResults
 

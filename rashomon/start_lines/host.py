@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from rashomon.common.text import list_first, shorten
 from rashomon.faults.cluster import ClusterError, WipeResult
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters import replica_processes
@@ -28,7 +29,6 @@ from rashomon.harness.systems.start_lines.lines import latest_start_of
 from rashomon.harness.systems.start_lines.scripts import LineScript, without_later_commands
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import list_first, shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_lines import cleanups
 from rashomon.start_lines.data_paths import ChangedPaths

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import Children
@@ -18,7 +19,6 @@ from rashomon.harness.clusters.executables.listening_ports import Listener, read
 from rashomon.harness.clusters.executables.shared_localhost import ephemeral_ports
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.clusters.private_views.views import PrivateViews
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.system import HARNESS

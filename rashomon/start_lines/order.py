@@ -14,6 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.common.errors import NOTICES
+from rashomon.common.text import shorten
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
@@ -21,14 +23,12 @@ from rashomon.faults.scripts import ScriptResult
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.errors import NOTICES
 from rashomon.harness.systems.death import last_lines, last_output_of
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines, start_groups
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_lines.host import LineProcesses
 from rashomon.start_lines.network import SharedLocalhost

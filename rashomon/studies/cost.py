@@ -25,9 +25,9 @@ from itertools import pairwise
 from statistics import median
 from typing import Any, NamedTuple
 
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.deliveries import is_send_between_replicas
-from rashomon.harness.history.operations import TRANSACTION, pair_events
+from rashomon.checking.history.deliveries import is_send_between_replicas
+from rashomon.checking.history.operations import TRANSACTION, pair_events
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.spec.run import (
     ClientsSpec,
     Named,

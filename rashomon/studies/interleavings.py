@@ -16,7 +16,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final, Literal, NamedTuple
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.scenes.player import Performance, SceneTurn, TransactionFailed, run_alone
 from rashomon.harness.scenes.session import CLIENT_SECONDS, COMMIT, Step, SteppedSession
 from rashomon.harness.systems.external import ExternalSystem

@@ -1,4 +1,4 @@
-"""Translates the connection strings and parameters of other drivers for `rashomon.harness.database_url`.
+"""Translates the connection strings and parameters of other drivers for `rashomon.common.database_url`.
 
 No error in this module quotes text that could be part of a password.
 """
@@ -9,8 +9,8 @@ import re
 from collections.abc import Collection
 from urllib.parse import quote, urlencode
 
-from rashomon.harness.database_url import DatabaseUrl, mentions_database_url
-from rashomon.harness.errors import BadInput
+from rashomon.common.database_url import DatabaseUrl, mentions_database_url
+from rashomon.common.errors import BadInput
 
 _WITHOUT_EFFECT = (
     "allowmultiqueries", "allownativepasswords", "allowpublickeyretrieval", "applicationname", "autoreconnect",

@@ -15,9 +15,9 @@ import pymysql
 from pymysql.constants import CLIENT, CR, ER
 from pymysql.optionfile import Parser
 
+from rashomon.common.database_url import DatabaseUrl
+from rashomon.common.errors import BadInput
 from rashomon.faults.proxy.address import join_address
-from rashomon.harness.database_url import DatabaseUrl
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.database_driver import (
     CONNECT_SECONDS,
     STATEMENT_SECONDS,

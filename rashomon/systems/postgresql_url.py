@@ -12,8 +12,8 @@ from typing import Any
 
 import psycopg
 
+from rashomon.common.database_url import DatabaseUrl
 from rashomon.faults.proxy.address import join_address
-from rashomon.harness.database_url import DatabaseUrl
 from rashomon.harness.systems.database_driver import (
     CONNECT_SECONDS,
     STATEMENT_SECONDS,

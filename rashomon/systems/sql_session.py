@@ -16,9 +16,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-from rashomon.harness.database_url import DatabaseUrl, parse_url
-from rashomon.harness.history.events import SERVER_ROLE
-from rashomon.harness.history.sql_levels import PRIMARY, STANDBY, level_of_key, level_on_standby
+from rashomon.checking.history.events import SERVER_ROLE
+from rashomon.checking.history.sql_levels import PRIMARY, STANDBY, level_of_key, level_on_standby
+from rashomon.common.database_url import DatabaseUrl, parse_url
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_statements import (
     after_creation,

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from itertools import product, takewhile
 from typing import Any
 
-from rashomon.harness.history.sql_levels import level_of_key
+from rashomon.checking.history.sql_levels import level_of_key
 from rashomon.harness.systems.sql.description import MAX_TABLES
 
 

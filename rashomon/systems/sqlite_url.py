@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.database_url import DatabaseUrl
+from rashomon.common.database_url import DatabaseUrl
 from rashomon.harness.systems.database_driver import STATEMENT_SECONDS, DatabaseEndpoint, DatabaseFailure, Login
 
 _created_files: set[Path] = set()

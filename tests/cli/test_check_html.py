@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.checking.checkers.check import check
+from rashomon.checking.history.formats import open_history
 from rashomon.cli.check import check_command
 from rashomon.cli.checked_history import checked_file
 from rashomon.cli.run import run_command
-from rashomon.harness.checkers.check import check
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.formats import open_history
+from rashomon.common.errors import BadInput
 from rashomon.harness.report.page import report_page
 from tests.harness.report.test_report import Page
 

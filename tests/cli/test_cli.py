@@ -11,11 +11,11 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.models import MODELS
 from rashomon.cli.main import COMMANDS, main
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.models import MODELS
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.clusters import cleanup
-from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.spec.run import Named, RunSpec, SystemSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES

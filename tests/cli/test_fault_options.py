@@ -8,11 +8,11 @@ import pytest
 from click.testing import CliRunner
 
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.faults.fault import FaultOptions
 from rashomon.faults.processes import Kill
 from rashomon.harness.clusters.detached import faults as detached_faults
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import FAULTS
 
 
 class VariedOptions(FaultOptions):

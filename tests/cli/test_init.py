@@ -17,15 +17,15 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
-from rashomon.cli.new_system import clients
-from rashomon.cli.new_system.clients import BUILTIN_CLIENTS
+from rashomon.common.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.compose.format import ComposeService
 from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.init.drafts import clients
+from rashomon.init.drafts.clients import BUILTIN_CLIENTS
 from tests.support.snapshots import wording
 from tests.support.tiers import first_is_fast
 

@@ -13,12 +13,12 @@ from unittest.mock import patch
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.cli.compose.choice import Guess
-from rashomon.harness.errors import EXIT_BAD_INPUT
+from rashomon.common.errors import EXIT_BAD_INPUT
 from rashomon.harness.systems.compose.file import preview_compose_file
 from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.compose.roles import Role, database_of
 from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.init.compose.choice import Guess
 from tests.cli.test_init import init, written
 from tests.support.tiers import first_is_fast
 

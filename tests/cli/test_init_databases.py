@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.cli.new_system.clients import BUILTIN_CLIENTS
 from rashomon.harness.systems.compose.roles import Role
+from rashomon.init.drafts.clients import BUILTIN_CLIENTS
 from tests.cli.test_init import init, written
 from tests.cli.test_init_compose import constant, guessed, replicas_of, said, write
 from tests.support.tiers import first_is_fast

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from rashomon.cli.new_system.promotions import with_operator_commands
-from rashomon.cli.new_system.replicas import ReplicaSetup
-from rashomon.examples.labels import read_labelled
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.systems.start_lines.lines import StartLine
+from rashomon.init.drafts.promotions import with_operator_commands
+from rashomon.init.drafts.replicas import ReplicaSetup
+from rashomon.init.trials.labels import read_labelled
 
 LABELLED = "write: curl -X PUT localhost:1/{key} -d {value}\nread: curl localhost:1/{key}\n"
 

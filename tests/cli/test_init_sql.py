@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.cli.new_system import sql
-from rashomon.examples.sql_survey import SqlSurvey, draft_roles
 from rashomon.faults.cluster import ClusterError
+from rashomon.init.drafts import sql
+from rashomon.init.trials.sql_survey import SqlSurvey, draft_roles
 from tests.cli.test_init import written
 from tests.cli.test_init_compose import directory, said  # noqa: F401
 

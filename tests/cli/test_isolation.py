@@ -10,10 +10,10 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.checking.history.scenes import SceneReport
 from rashomon.cli.isolation import _conclude, _print
 from rashomon.cli.main import main
-from rashomon.harness.errors import EXIT_BAD_INPUT
-from rashomon.harness.history.scenes import SceneReport
+from rashomon.common.errors import EXIT_BAD_INPUT
 from rashomon.studies.interleavings import ANOMALIES, LevelResult
 from tests.support.snapshots import wording
 

@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from rashomon.cli import case
 from rashomon.cli.main import main
 from rashomon.cli.output.json_document import json_output
-from rashomon.harness.errors import RunFailed
+from rashomon.common.errors import RunFailed
 
 LOSES_WRITES = """
 cluster: simulated

@@ -12,12 +12,12 @@ from click.testing import CliRunner
 
 from rashomon.cli.explore_simulated import load_simulated_cases
 from rashomon.cli.main import main
+from rashomon.common.errors import RunFailed
+from rashomon.common.files import locked
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS, find_campaign
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.files import locked
 from rashomon.harness.runs.campaign import result_of
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore import summary
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.resume import find_starts

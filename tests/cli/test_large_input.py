@@ -16,9 +16,9 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import atomic_file
-from rashomon.harness.yaml_document import read_document
+from rashomon.common.errors import BadInput
+from rashomon.common.files import atomic_file
+from rashomon.common.yaml_document import read_document
 from tests.support.snapshots import message_matches, wording
 
 AVAILABILITY = ["availability", "--jobs", "1", "--system", "primary-backup", "--failures", "10"]

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.checkers.result import CheckResult, Finding
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
-from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.runs.results import RunRecord
 from tests.support.specs import spec_of
 

@@ -10,15 +10,15 @@ from click.testing import CliRunner
 
 from rashomon.cli import record
 from rashomon.cli.main import main
+from rashomon.common.errors import EXIT_BAD_INPUT
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.clusters.detached import commands
 from rashomon.harness.clusters.records import ClusterRecord, current_directory
-from rashomon.harness.errors import EXIT_BAD_INPUT
-from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.runner.container import Needs
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.systems.by_name import make_system
+from rashomon.search.real.resume import new_state
 from tests.cli.test_init import directory, init  # noqa: F401
 from tests.cli.test_init_compose import SHOP, write
 from tests.support.ports import free_port

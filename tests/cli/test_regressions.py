@@ -13,14 +13,14 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from rashomon.checking.checkers.guarantees import WRITES_KEPT
+from rashomon.checking.history.counts import Counts
 from rashomon.cli import campaign as campaign_command
 from rashomon.cli.hand_over import _system_names
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.guarantees import WRITES_KEPT
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import RunGuarantees, RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from tests.support.external_systems import HTTP

@@ -12,13 +12,13 @@ from click.testing import CliRunner, Result
 
 from rashomon.cli import check_client
 from rashomon.cli.main import main
-from rashomon.cli.new_system import retrial
-from rashomon.cli.new_system.review import review_rows
-from rashomon.examples.restart_trial import HealthyCluster, RestartReport
-from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_UNKNOWN
+from rashomon.common.errors import EXIT_BAD_INPUT, EXIT_UNKNOWN
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.measured import Measured
 from rashomon.harness.systems.start_lines.lines import FailedRestart
+from rashomon.init.drafts import retrial
+from rashomon.init.drafts.review import review_rows
+from rashomon.init.trials.restart_trial import HealthyCluster, RestartReport
 
 START = [{"run": "server", "ports": [8000 + number, 9000 + number]} for number in (1, 2, 3, 4)]
 OPERATIONS = {"read": {"request": "GET /{key}", "result": ""}, "write": {"request": "PUT /{key}", "body": "{value}"}}

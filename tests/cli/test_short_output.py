@@ -11,12 +11,12 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.cli.main import main
 from rashomon.cli.output.terminal import abbreviate_case, console
 from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.case_names import without_shared_parts
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.results import caveats
 from tests.harness.runs.test_evidence_summary import fault, operations

@@ -14,12 +14,12 @@ from pydantic import BaseModel
 import rashomon
 from docs.tools.python_api import SECTIONS
 from rashomon import pytest_plugin
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.models import MODELS
 from rashomon.cli.main import main
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.campaign.cases import CampaignEntry
 from rashomon.harness.campaign.load import _File
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.description import Description
 from rashomon.harness.workloads import WORKLOADS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 import rashomon
-from rashomon.harness.fault_catalog import FAULTS
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from rashomon.common.fault_catalog import fault_problem, make_fault
 from rashomon.faults.cluster import ClusterError, WipeResult
 from rashomon.faults.fault import RunContext
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.fault_catalog import fault_problem, make_fault
 from rashomon.harness.systems.death import Death
 from tests.support.fake_cluster import FakeCluster
 

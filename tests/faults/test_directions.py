@@ -13,11 +13,11 @@ from contextlib import ExitStack, closing, suppress
 
 import pytest
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, PacketFaults
 from rashomon.faults.context import FaultContext
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.systems.by_name import system_of
 from tests.faults.test_services import Project
 from tests.harness.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network

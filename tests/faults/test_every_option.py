@@ -14,14 +14,14 @@ from typing import Any, Literal, get_args, get_origin
 
 import pytest
 
+from rashomon.checking.history.events import NEMESIS
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import FAULTS, fault_traits, ignored_options, make_fault, with_implied_options
 from rashomon.faults.fault import RunContext
 from rashomon.faults.parallel import sequentially
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.capabilities import assuming_namespaces
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options, make_fault, with_implied_options
-from rashomon.harness.history.events import NEMESIS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName

@@ -11,14 +11,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import find_injections
+from rashomon.common.fault_catalog import FAULTS, fault_problem, make_fault
 from rashomon.faults.claims import ReplicaClaim, Skew
 from rashomon.faults.cluster import CLEAR, Condition, DiskState, Link, Mode, PacketFaults, all_links
 from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.links import links_of
 from rashomon.faults.messages import MAX_TEST_MESSAGES, messages_to_distinguish
 from rashomon.faults.probing import MAX_PINGED_LINKS
-from rashomon.harness.fault_catalog import FAULTS, fault_problem, make_fault
-from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Fault, Injection
-from rashomon.harness.fault_catalog import make_fault
 from tests.support.fake_cluster import FakeCluster
 from tests.support.snapshots import message_contains, wording
 

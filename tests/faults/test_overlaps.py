@@ -14,12 +14,12 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.cluster import CLEAR, Link
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Fault, Injection
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.clusters.networks.wire_process import WireNetwork
-from rashomon.harness.fault_catalog import make_fault
 from rashomon.simulation.simulator.event_loop import SECOND
 from tests.faults.test_directions import cluster_on
 from tests.harness.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults import promotion, timing
 from rashomon.faults.cluster import ClusterError, Condition, Link, Mode
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, RunContext
 from rashomon.faults.scripts import ScriptResult
-from rashomon.harness.fault_catalog import make_fault
 from tests.support.fake_cluster import FakeCluster
 
 

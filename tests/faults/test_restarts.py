@@ -9,12 +9,12 @@ from types import SimpleNamespace
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.restarts import Shutdown, signal_number
 from rashomon.faults.services import ServiceMap
-from rashomon.harness.fault_catalog import make_fault
 from tests.support.fake_cluster import FakeCluster
 
 OTHER_FAULT = 99

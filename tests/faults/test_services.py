@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.fault_catalog import fault_problem, make_fault
 from rashomon.faults.cluster import Link
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import RunContext
 from rashomon.faults.services import ServiceMap, every_link
 from rashomon.faults.targets import choose_targets
-from rashomon.harness.fault_catalog import fault_problem, make_fault
 from tests.support.fake_cluster import FakeCluster, FakeNetwork
 
 SERVICES = ServiceMap(

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.fault_catalog import fault_problem, make_fault, with_implied_options
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.fault import RunContext
 from rashomon.faults.targets import replace_targets
-from rashomon.harness.fault_catalog import fault_problem, make_fault, with_implied_options
 from tests.faults.test_services import RUN, Project
 from tests.support.fake_cluster import FakeCluster
 

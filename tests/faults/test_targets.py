@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.faults.cluster import term_sort_key
 from rashomon.faults.context import STOPPED_STATES
 from rashomon.faults.fault import RunContext
@@ -22,7 +23,6 @@ from rashomon.faults.targets import (
     target_problem,
 )
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.run import run_quietly
 from tests.support.fake_cluster import FakeCluster

@@ -6,14 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rashomon.flows.checkers.causes import find_causes
-from rashomon.flows.checkers.harm import Harm
-from rashomon.flows.checkers.serial import SerialModel
-from rashomon.flows.examiner import FlowExaminer
-from rashomon.flows.fault_selection import RequestProfile
-from rashomon.flows.recordings.search import CommitFinder, PairFinder
-from rashomon.flows.workload import FlowsOptions
-from rashomon.harness.history.flow_trials import (
+from rashomon.checking.history.flow_trials import (
     FlowPlan,
     FlowTrial,
     HoldPoint,
@@ -21,6 +14,13 @@ from rashomon.harness.history.flow_trials import (
     TrialMessage,
     TrialResult,
 )
+from rashomon.flows.checkers.causes import find_causes
+from rashomon.flows.checkers.harm import Harm
+from rashomon.flows.checkers.serial import SerialModel
+from rashomon.flows.examiner import FlowExaminer
+from rashomon.flows.fault_selection import RequestProfile
+from rashomon.flows.recordings.search import CommitFinder, PairFinder
+from rashomon.flows.workload import FlowsOptions
 from tests.support.flow_histories import PREFIX, response
 
 STATEMENTS = ["SELECT labels", "BEGIN", "INSERT links", "UPDATE labels", "COMMIT"]

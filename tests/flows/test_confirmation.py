@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.checking.history.flow_trials import FlowPlan, FlowTrial, ObservedValue, Schedule, TrialResult
 from rashomon.flows import examiner
 from rashomon.flows.checkers.causes import MAX_CHANCE
 from rashomon.flows.checkers.serial import SerialModel
-from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial, ObservedValue, Schedule, TrialResult
 from tests.support.flow_histories import PAY, response
 from tests.support.tiers import first_is_fast
 

@@ -6,10 +6,10 @@ import pytest
 import yaml
 
 import rashomon
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.search import Search
+from rashomon.search.real.resume import new_state
+from rashomon.search.real.search import Search
 from tests.support.search_runs import subjects_of
 
 FLOW = {

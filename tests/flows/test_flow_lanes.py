@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.flows.lanes import lay_out_trial
-from rashomon.harness.history.flow_trials import (
+from rashomon.checking.history.flow_trials import (
     ActionResponse,
     FlowEnd,
     FlowTrial,
@@ -21,6 +20,7 @@ from rashomon.harness.history.flow_trials import (
     TrialMessage,
     TrialResult,
 )
+from rashomon.flows.lanes import lay_out_trial
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.run_directory import RunDirectory

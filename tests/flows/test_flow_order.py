@@ -6,13 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rashomon.faults.cluster import Link
-from rashomon.flows import finder
-from rashomon.flows.checkers.causes import MAX_CHANCE, find_causes
-from rashomon.flows.checkers.serial import SerialModel
-from rashomon.flows.fault_selection import RequestProfile, first_pass
-from rashomon.flows.quiet_period import QuietPeriod
-from rashomon.harness.history.flow_trials import (
+from rashomon.checking.history.flow_trials import (
     STEP_FAULTS,
     ActionResponse,
     FlowEnd,
@@ -26,6 +20,12 @@ from rashomon.harness.history.flow_trials import (
     TrialMessage,
     TrialResult,
 )
+from rashomon.faults.cluster import Link
+from rashomon.flows import finder
+from rashomon.flows.checkers.causes import MAX_CHANCE, find_causes
+from rashomon.flows.checkers.serial import SerialModel
+from rashomon.flows.fault_selection import RequestProfile, first_pass
+from rashomon.flows.quiet_period import QuietPeriod
 from tests.support.tiers import first_is_fast
 
 ONCE = (PlannedRequest("pay", "n1"),)

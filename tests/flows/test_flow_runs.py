@@ -9,22 +9,22 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from rashomon.analysis.analysis import analyze_saved_search
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
+from rashomon.checking.history.flow_trials import FlowEnd, RecordedFlow, UnfinishedRecording, find_flows
 from rashomon.cli.explore import explore_command
 from rashomon.flows.search_runs import step_faults, unfinished_recording
 from rashomon.flows.search_state import FlowOutcome, FlowViolation, UnfinishedFlow
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
-from rashomon.harness.explore.real import runner
-from rashomon.harness.explore.real.earlier_formats import read_state
-from rashomon.harness.explore.real.resume import STATE, campaign_path, find_resumption, new_state, save_state
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.trials import RunOutcome
-from rashomon.harness.history.flow_trials import FlowEnd, RecordedFlow, UnfinishedRecording, find_flows
 from rashomon.harness.outcome import Tally, conclude
 from rashomon.harness.run_result import RunResult
 from rashomon.home.catalog import read_exploration
+from rashomon.search.analysis.analysis import analyze_saved_search
+from rashomon.search.real import runner
+from rashomon.search.real.earlier_formats import read_state
+from rashomon.search.real.resume import STATE, campaign_path, find_resumption, new_state, save_state
+from rashomon.search.real.search import Search
+from rashomon.search.real.trials import RunOutcome
 from tests.support.flow_histories import Payments
 from tests.support.search_runs import subjects_of
 from tests.support.wired import require_networks

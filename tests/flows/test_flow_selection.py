@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from rashomon.checking.history.flow_trials import HoldPoint, Schedule, TrialMessage
 from rashomon.flows.fault_selection import RequestProfile, rank_messages
 from rashomon.flows.hold_selection import holds_against_request, holds_against_workers
 from rashomon.flows.messages import middle_rounds, renumbered
-from rashomon.harness.history.flow_trials import HoldPoint, Schedule, TrialMessage
 
 
 def request(*statements):

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from rashomon.checking.history.flow_trials import FlowEnd, TrialResult, as_json
 from rashomon.flows.flow_statements import StatementAbbreviator
-from rashomon.harness.history.flow_trials import FlowEnd, TrialResult, as_json
 from tests.flows.checkers.test_flows import Run
 from tests.flows.test_flow_lanes import MARKUP, message, page_of, text_of
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import combinations, product
 from types import SimpleNamespace
 
+from rashomon.checking.history.flow_trials import FlowPlan
 from rashomon.faults.cluster import Link
 from rashomon.flows import survey as flow_survey
 from rashomon.harness.clusters.executables.statements import Statement
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.history.flow_trials import FlowPlan
 
 MESSAGE = SeenExchange(Link("api", "db"), 1, Statement("UPDATE coupons"), 0.0, True, False, None)
 STEPS = ("setup", "redeem", "withdraw")

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.checking.history.flow_trials import ActionResponse, FlowEnd, PlannedRequest
 from rashomon.faults.cluster import Link
 from rashomon.flows.trials import BlindSpots
 from rashomon.harness.clusters.executables.statements import Statement
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.polls import group_idle_messages
-from rashomon.harness.history.flow_trials import ActionResponse, FlowEnd, PlannedRequest
 
 POLL = SeenExchange(Link("n1", "n2"), 1, Statement("UPDATE jobs", 1, ("jobs",), True), 0.0, True, False, None)
 

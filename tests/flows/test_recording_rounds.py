@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.checking.history.flow_trials import FlowEnd
 from rashomon.flows.checkers.harm import Harm
 from rashomon.flows.recordings import rounds
 from rashomon.flows.recordings.pairs import rank_pairs
 from rashomon.flows.trials import OutOfTime
-from rashomon.harness.history.flow_trials import FlowEnd
 from tests.flows.test_recorded_pairs import Replay, insert
 
 

@@ -12,12 +12,12 @@ import pytest
 from rashomon.harness import extensions
 from rashomon.harness.campaign.extension_rules import ClusterRules, WorkloadRules
 from rashomon.harness.engine.phases import Phases
-from rashomon.harness.explore.real.flow_search import FlowSearch
 from rashomon.harness.extensions import ClusterExtension, WorkloadExtension, load_part
 from rashomon.harness.report.page import ReportSection
 from rashomon.harness.runs.simulated_steps import SimulatedSteps
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import MAELSTROM_WORKLOADS, WORKLOADS, default_candidates, workloads_with_operation
+from rashomon.search.real.flow_search import FlowSearch
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from tests.support import ROOT
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import CheckOptions, run_checker
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.run.error_counts import count_errors
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckOptions, run_checker
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import LogWarning, RunResult, SurvivingWrite

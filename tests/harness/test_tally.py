@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP, OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA
+from rashomon.checking.checkers.run.fault_evidence import FaultsChecker
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.outcome import (
     ExecutedRun,
     Tally,

@@ -13,10 +13,10 @@ from click.testing import CliRunner
 
 from rashomon.cli.main import main
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.explore.real.resume import save_state
-from rashomon.harness.explore.real.state import RealFinding, Run, SearchState, Version
 from rashomon.home import catalog
 from rashomon.home.catalog import CACHE_FILE, Catalog
+from rashomon.search.real.resume import save_state
+from rashomon.search.real.state import RealFinding, Run, SearchState, Version
 from tests.support.search_runs import choice_of, subject_of
 from tests.support.stored_results import backdate
 
@@ -101,7 +101,7 @@ def test_a_run_is_running_until_its_process_dies(stored):
     (directory / "history.jsonl").write_text('{"index": 0}\n{"index": 1}\n{"ind')
     backdate(directory)
     program = (
-        "import sys, pathlib; from rashomon.harness.files import locked\n"
+        "import sys, pathlib; from rashomon.common.files import locked\n"
         "with locked(pathlib.Path(sys.argv[1])): print(flush=True); input()"
     )
     results = Catalog(stored.root)

@@ -5,13 +5,13 @@ import re
 
 import pytest
 
-from rashomon.harness.explore.real.resume import STATE
-from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.files import locked
-from rashomon.harness.history.events import SavedHistory
+from rashomon.checking.history.events import SavedHistory
+from rashomon.common.files import locked
 from rashomon.home import live
 from rashomon.home.app import make_home_app
 from rashomon.home.live import LiveRun
+from rashomon.search.real.resume import STATE
+from rashomon.search.real.state import SearchState
 from tests.support.growing_run import GrowingRun
 
 
@@ -60,7 +60,7 @@ def test_a_fault_from_before_the_window_is_still_active(run):
 
 def test_a_refresh_reads_no_more_of_a_long_run_than_of_a_short_run(run, monkeypatch):
     monkeypatch.setattr(live, "_MAX_EVENTS", 100)
-    monkeypatch.setattr("rashomon.harness.history.events._MAX_KEPT", 0)
+    monkeypatch.setattr("rashomon.checking.history.events._MAX_KEPT", 0)
     parsed = []
     monkeypatch.setattr("msgspec.json.decode", lambda line: parsed.append(line) or json.loads(line))
     run.work(1)

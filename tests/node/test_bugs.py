@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.node.bugs import BUGS, HOST_BUGS, Bug, all_bugs, bugs_of, with_bugs
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.multi_paxos import MultiPaxos

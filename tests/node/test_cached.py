@@ -10,10 +10,10 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import ValidationError
 
+from rashomon.checking.checkers import CHECKERS
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import builtin_campaigns
-from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.invariants import cached as cached_invariants
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machines.transactions import Transactions

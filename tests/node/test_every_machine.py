@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.checking.history.operations import count_operations
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.history.operations import count_operations
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES

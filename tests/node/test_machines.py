@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.history.operations import HistoryOperation
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from tests.support.brute import operation as history_operation

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers import CHECKERS
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import builtin_campaigns
-from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import BUGS, with_bugs
 from rashomon.node.machines.transactions import Transactions

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import Limits, run_checker
+from rashomon.checking.checkers.models.mailbox.single_pass import MailboxChecker
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.checkers.checker import Limits, run_checker
-from rashomon.harness.checkers.models.mailbox.single_pass import MailboxChecker
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Machine
 from rashomon.node.machines.kv import KeyValue

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.result import CheckResult
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.fault_catalog import FAULTS, make_fault
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.models import MODELS
+from rashomon.common.fault_catalog import FAULTS, make_fault
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.checkers.checker import Limits, run_checker
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.history.events import Event
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers.checker import Limits, run_checker
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS

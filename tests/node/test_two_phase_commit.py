@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import Limits
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Limits
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Outcome, Protocol

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import run_checker
 from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES

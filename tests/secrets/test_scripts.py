@@ -6,9 +6,9 @@ import subprocess
 import pytest
 import yaml
 
-from rashomon.analysis.secrets import Secrets
-from rashomon.cli.new_system.passwords import without_passwords
-from rashomon.cli.new_system.replicas import ReplicaSetup
+from rashomon.init.drafts.passwords import without_passwords
+from rashomon.init.drafts.replicas import ReplicaSetup
+from rashomon.search.analysis.secrets import Secrets
 from rashomon.secrets.known import KnownSecrets
 from rashomon.secrets.redact import copy_redacted, known_secrets, redact, redact_input
 from rashomon.secrets.set_up import copy_without_secrets, learn_data, learn_script

@@ -5,8 +5,8 @@ from unittest.mock import patch
 
 import pytest
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.secrets.set_up import export_secrets

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from tests.support.database_in_client import database_in_client
 from tests.support.snapshots import message_contains, wording

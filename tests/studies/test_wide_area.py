@@ -12,11 +12,11 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.operations import pair_events
 from rashomon.cli.cost import Figures, measure
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operations import pair_events
 from rashomon.harness.spec.run import RunSpec, SimulationSpec
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.paxos import Paxos

@@ -7,7 +7,7 @@ import random
 from collections import Counter
 from typing import Any
 
-from rashomon.harness.history.events import Event
+from rashomon.checking.history.events import Event
 from rashomon.harness.workloads.workload import Memory, Workload
 
 _NODES = 2

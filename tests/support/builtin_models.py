@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.models.rule_model import RuleModel
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.models.rule_model import RuleModel
 
 SEQUENTIAL_MODELS = [name for name in MODELS.paths if not issubclass(MODELS[name], RuleModel)]
 """The names of the models that have a sequential specification, and are checked for linearizability."""

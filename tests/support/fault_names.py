@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.fault_catalog import FAULTS, builtin_faults, fault_traits
+from rashomon.common.fault_catalog import FAULTS, builtin_faults, fault_traits
 
 MEMBERSHIP_FAULTS = builtin_faults("membership")
 RESTART_FAULTS = builtin_faults("restart")

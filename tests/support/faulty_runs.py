@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from rashomon.harness.history.events import HARNESS, NEMESIS
+from rashomon.checking.history.events import HARNESS, NEMESIS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support import tiny_checker

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.checkers.result import worst
+from rashomon.checking.history.events import Event
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.result import worst
-from rashomon.harness.history.events import Event
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.wired import require_networks
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.flows.checkers.checker import FlowsChecker
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.history.flow_trials import (
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.history.flow_trials import (
     ActionResponse,
     FlowEnd,
     FlowPlan,
@@ -17,6 +16,7 @@ from rashomon.harness.history.flow_trials import (
     as_json,
     flow_event,
 )
+from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.systems.hashed_secrets import redact_json
 
 PREFIX = "u1abcdef"

@@ -12,9 +12,6 @@ from types import SimpleNamespace
 
 import yaml
 
-from rashomon.examples import learning, sender
-from rashomon.examples.labels import read_labelled
-from rashomon.examples.lines import LabelledLines
 from rashomon.faults import timing
 from rashomon.faults.cluster import Link
 from rashomon.harness.systems.executables.clients import Session
@@ -22,6 +19,9 @@ from rashomon.harness.systems.executables.http_connection import ServiceResponse
 from rashomon.harness.systems.executables.http_operations import HttpOperations
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.init.trials import learning, sender
+from rashomon.init.trials.labels import read_labelled
+from rashomon.init.trials.lines import LabelledLines
 
 SERVERS = ("n1", "n2", "n3")
 EXAMPLES = "write: curl -X PUT localhost:8001/kv/{key} -d {value}\nread: curl localhost:8001/kv/{key}\n"

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from rashomon.harness.checkers.isolation import level_checker, orders, search, versions, visibility
+from rashomon.checking.checkers.isolation import level_checker, orders, search, versions, visibility
 
 _LOWERED = (
     (level_checker, "_FEW_PAIRS", -1),

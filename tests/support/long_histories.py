@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.checking.history.operations import HistoryOperation
 from tests.support.brute import operation
 
 WrongEnd = list[tuple[str, Any, Any]]

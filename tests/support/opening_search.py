@@ -1,10 +1,10 @@
 """The command line of Rashomon, with a search that ends once each kind of fault has hit the leader and a follower."""
 
 from rashomon.cli.main import main
-from rashomon.harness.explore.real.pattern_search import PatternSearch
-from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.point_search import PointSearch
-from rashomon.harness.explore.real.search import Search
+from rashomon.search.real.pattern_search import PatternSearch
+from rashomon.search.real.playbook import PATTERNS
+from rashomon.search.real.point_search import PointSearch
+from rashomon.search.real.search import Search
 
 next_trial = Search.next_trial
 first_pass = PatternSearch.first_pass

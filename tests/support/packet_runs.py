@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.packets.segments import ByteStream
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
 from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import pair_events
 from tests.support.recorded_traffic import MILLISECOND, REPLICAS, ScriptedCluster
 
 OLD, NEW, OTHER = 1_000_020, 1_000_025, 2_000_001

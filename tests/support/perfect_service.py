@@ -28,7 +28,7 @@ from typing import Any, NamedTuple, Self
 
 from pydantic import Field
 
-from rashomon.harness.history.events import Event
+from rashomon.checking.history.events import Event
 from rashomon.harness.systems.builtin_replicas import HttpClient
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.system import Place, System, SystemOptions

@@ -20,16 +20,15 @@ PROCESSES = "processes"
 PHASES = (CONTAINERS, COMPUTATION, PROCESSES)
 
 _COMPUTING_PACKAGES = (
+    "checking",
     "flows/checkers",
     "harness/campaign",
-    "harness/checkers",
     "harness/diagnosis",
-    "harness/explore",
-    "harness/history",
     "harness/invariants",
     "harness/report",
     "harness/workloads",
     "node",
+    "search",
     "simulation/generate",
     "simulation/selftest",
     "simulation/shrink",

@@ -6,14 +6,14 @@ import json
 import socket
 from dataclasses import replace
 
-from rashomon.harness.checkers.check import check
+from rashomon.checking.checkers.check import check
+from rashomon.checking.history.crash_files import CrashFiles, FileValues, ReplicaValues
+from rashomon.checking.history.tracers import tracers_by_index
 from rashomon.harness.clusters.executables.packet_log import ACK, DELIVERED, SENT, PacketLog, tcp_packet
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.explanation.findings import explain_with_recording
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.diagnosis.facts import with_facts
-from rashomon.harness.history.crash_files import CrashFiles, FileValues, ReplicaValues
-from rashomon.harness.history.tracers import tracers_by_index
 
 PASSED = SENT | DELIVERED
 REPLICAS = ("n1", "n2", "n3")

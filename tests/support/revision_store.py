@@ -8,8 +8,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.models.revisions import revision_of
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.checking.checkers.models.revisions import revision_of
+from rashomon.checking.history.operations import HistoryOperation
 from tests.support.long_histories import WrongEnd, long_history
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.models.eventual_set.model import EventualSet
-from rashomon.harness.checkers.models.rule_model import RuleModel
-from rashomon.harness.checkers.result import CheckResult, MessageExplanation
-from rashomon.harness.checkers.rule_checker import check_run_by_rules
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.models.eventual_set.model import EventualSet
+from rashomon.checking.checkers.models.rule_model import RuleModel
+from rashomon.checking.checkers.result import CheckResult, MessageExplanation
+from rashomon.checking.checkers.rule_checker import check_run_by_rules
+from rashomon.checking.history.events import FINAL_READS, HARNESS, NEMESIS
 from rashomon.harness.diagnosis.explanation.findings import explain_findings
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS
 from rashomon.harness.report.narration.details import narrate_proof
 
 SECOND = 10**9

@@ -6,14 +6,14 @@ from functools import cache
 
 import pytest
 
+from rashomon.checking.checkers.guarantees import guarantee_of
+from rashomon.common.crash_points import ANY
 from rashomon.harness.campaign.load import campaign_entries
-from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.clusters import capabilities
-from rashomon.harness.crash_points import ANY
-from rashomon.harness.explore.real.choice import RunChoice
-from rashomon.harness.explore.real.subject import Subject, load_entry, make_subjects
-from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.run_result import Damage, RunGuarantees
+from rashomon.search.real.choice import RunChoice
+from rashomon.search.real.subject import Subject, load_entry, make_subjects
+from rashomon.search.real.trials import RunOutcome
 from tests.support import ROOT
 
 STORE = ROOT / "tests" / "data" / "search" / "store.yaml"
@@ -38,7 +38,7 @@ def capable_machine(monkeypatch):
 @pytest.fixture
 def no_required_kinds(monkeypatch):
     """Let a search pass before it has tried each kind of fault, for the tests of its other conditions."""
-    monkeypatch.setattr("rashomon.harness.explore.real.search.required_kinds", lambda plan: [])
+    monkeypatch.setattr("rashomon.search.real.search.required_kinds", lambda plan: [])
 
 
 def kill_at(*points, power=False):

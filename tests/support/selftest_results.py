@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import write_atomically
+from rashomon.common.errors import BadInput
+from rashomon.common.files import write_atomically
 from rashomon.simulation.selftest.cases import cases
 from rashomon.simulation.selftest.table import SelftestRow, as_json_text, read
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.isolation.of_runs import Isolation
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.isolation.of_runs import Isolation
 
 READ, APPEND = "r", "append"
 LEVELS = {"read committed": "read-committed", "repeatable read": "snapshot-isolation", "serializable": "serializable"}

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history.events import FINAL_READS
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
-from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
-from rashomon.harness.history.events import FINAL_READS
-from rashomon.harness.history.faults import find_injections
 from tests.support.consistency_tables import table_of
 from tests.support.specs import spec_of
 

@@ -6,16 +6,16 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.analysis.analysis import Analysis, analyze_search
-from rashomon.analysis.invocation import with_invocation
-from rashomon.analysis.summary import SearchSummary, summarize_state
-from rashomon.harness.explore.real.resume import new_state, save_state
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import make_subjects
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees, RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.product_version import product_versions
+from rashomon.search.analysis.analysis import Analysis, analyze_search
+from rashomon.search.analysis.invocation import with_invocation
+from rashomon.search.analysis.summary import SearchSummary, summarize_state
+from rashomon.search.real.resume import new_state, save_state
+from rashomon.search.real.search import Search
+from rashomon.search.real.subject import make_subjects
+from rashomon.search.real.trials import RunOutcome, Trial
 from tests.support.sample_run import SECOND, Fault, SampleRun
 from tests.support.search_runs import KILL_ONE, choice_of, damage, violation
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import ast
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from functools import cache
 from typing import NamedTuple
 
+from rashomon.checking.checkers.models import MODELS
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
@@ -23,14 +23,17 @@ from tests.support import ROOT
 MAX_LINES = 800
 HARNESS_AND_ABOVE = (
     "cli/",
-    "examples/",
+    "api/",
     "home/",
-    "start_files/",
+    "init/",
     "studies/",
     "flows/",
     "simulation/",
     "start_lines/",
+    "search/",
     "harness/",
+    "checking/",
+    "common/",
 )
 GENERIC_PACKAGES = (*HARNESS_AND_ABOVE, "faults/")
 SYSTEM_CLASSES = {"ExternalSystem", "BuiltinReplicas"}
@@ -41,7 +44,11 @@ FAULT_NAME_ATTRIBUTES = {f"{path.partition(':')[2]}.name" for path in FAULTS.pat
 PROTOCOL_NAMES = set(PROTOCOLS.paths) - {"causal"}
 # Fault names are looked for in the packages that treat all faults alike. Elsewhere, "kill" or "reset" may be another word.
 FAULT_USERS = (
-    *(f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalog", "runs", "spec")),
+    *(f"harness/{name}" for name in ("campaign", "engine", "runs", "spec")),
+    "checking/checkers",
+    "checking/require",
+    "common/fault_catalog",
+    "search/real",
     *(f"simulation/{name}" for name in ("explore", "generate", "runs", "selftest", "shrink")),
 )
 # Flags that look like traits, although each identifies a feature. Some only pass on the value of another flag.
@@ -91,7 +98,7 @@ def special_cases_in(path: str, source: str) -> set[SpecialCase]:
 
 def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
     nodes = list(ast.walk(_parse(source)))
-    is_generic_checker = path.startswith("harness/checkers/") and not path.startswith("harness/checkers/models/")
+    is_generic_checker = path.startswith("checking/checkers/") and not path.startswith("checking/checkers/models/")
     models = _imported_models(nodes) if is_generic_checker else set()
     constants = _string_constants(source)
     if path != FLAG_DEFINITIONS and any(flag in source for flag in FEATURE_BY_FLAG):
@@ -226,6 +233,14 @@ def _code_nodes(source: str) -> Iterator[ast.AST]:
                 continue
         yield node
         pending.extend(ast.iter_child_nodes(node))
+
+
+def nodes_by_package() -> Counter[str]:
+    """Count the syntax nodes of each top-level package. The files directly in `rashomon/` count as ""."""
+    counts: Counter[str] = Counter()
+    for path, source in sources().items():
+        counts[path.partition("/")[0] if "/" in path else ""] += count_nodes(source)
+    return counts
 
 
 def count_nodes(source: str) -> int:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operations import HistoryOperation
 from rashomon.harness.diagnosis.explanation.traffic import Traffic
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operations import HistoryOperation
 
 
 def ns(seconds):

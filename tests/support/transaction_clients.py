@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.checker import check_list
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.isolation.checker import check_list
+from rashomon.checking.checkers.result import CheckResult
 from rashomon.node.protocol import Outcome
 from tests.support.fake_network import FakeNetwork
 

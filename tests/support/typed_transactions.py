@@ -8,8 +8,8 @@ from typing import Any
 
 from click.testing import CliRunner, Result
 
+from rashomon.checking.history.formats import edn
 from rashomon.cli.main import main
-from rashomon.harness.history.formats import edn
 
 
 def transactions(text: str) -> list[list[list[Any]]]:

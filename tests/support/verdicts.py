@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
+from rashomon.checking.checkers.run.conditions import OPERATIONS_WORKED
 
 
 def verdict_of_checker(result):

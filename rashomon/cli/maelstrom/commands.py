@@ -30,8 +30,8 @@ from rashomon.cli.options import results_option
 from rashomon.cli.output.json_document import json_output
 from rashomon.cli.output.terminal import console, print_indented
 from rashomon.cli.report import serve_command
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
-from rashomon.harness.text import counted
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
+from rashomon.common.text import counted
 from rashomon.node.registry import unknown_name
 
 _MAX_RANDOM_SEED = 99_999

@@ -16,19 +16,19 @@ import yaml
 
 from rashomon.cli.campaign import run_campaign
 from rashomon.cli.options import interruptible
-from rashomon.cli.output.echo import print_notice
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import console, print_plain
+from rashomon.common.echo import print_notice
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
+from rashomon.common.files import write_atomically
+from rashomon.common.text import visible
+from rashomon.common.yaml_document import DocumentError
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
-from rashomon.harness.files import write_atomically
-from rashomon.harness.history.values import visible
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.yaml_document import DocumentError
 from rashomon.simulation.runs.programs import is_recorded_run
 
 CAMPAIGN_FILE = "campaign.yaml"

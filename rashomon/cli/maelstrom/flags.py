@@ -14,7 +14,7 @@ import click
 
 from rashomon.cli.options import results_option, verbose_option
 from rashomon.cli.output.json_document import json_option
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS
 from rashomon.node.registry import unknown_name
 from rashomon.simulation.maelstrom.clients import CLIENTS

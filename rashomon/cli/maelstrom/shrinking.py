@@ -13,8 +13,8 @@ from rich.console import Console
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import print_plain
 from rashomon.cli.shrink import narrate_shrunk_run, shrink_and_print
-from rashomon.harness.errors import RashomonError
-from rashomon.harness.history.values import visible
+from rashomon.common.errors import RashomonError
+from rashomon.common.text import visible
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import run_quietly

@@ -15,7 +15,7 @@ from rashomon.cli.maelstrom.flags import (
     campaign_faults,
     usable_variants,
 )
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.sources import MAELSTROM, source_of
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.simulation.maelstrom.clients import CLIENTS

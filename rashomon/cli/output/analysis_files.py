@@ -7,13 +7,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.analysis.summary import SearchSummary
-from rashomon.cli.output.echo import warn
 from rashomon.cli.output.real_findings import repeat_command
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.files import write_atomically
+from rashomon.common.echo import warn
+from rashomon.common.errors import BadInput
+from rashomon.common.files import write_atomically
 from rashomon.harness.report.job_summary import JobSummary
+from rashomon.search.analysis.summary import SearchSummary
+from rashomon.search.real.search import Search
 
 
 class WrittenAnalysis(NamedTuple):
@@ -29,11 +29,11 @@ def write_analysis(
 ) -> WrittenAnalysis:
     """Write `report.html`, keep the findings' runs, and return the content of `summary.md`. A failure causes only a warning."""
     # These imports are slow, and only the end of a search needs them.
-    from rashomon.analysis.analysis import analyze_search
-    from rashomon.analysis.isolation import level_sentences
-    from rashomon.analysis.issue_text import issue_text
-    from rashomon.analysis.kept_runs import keep_runs
-    from rashomon.analysis.page import ANALYSIS_FILE, analysis_page
+    from rashomon.search.analysis.analysis import analyze_search
+    from rashomon.search.analysis.isolation import level_sentences
+    from rashomon.search.analysis.issue_text import issue_text
+    from rashomon.search.analysis.kept_runs import keep_runs
+    from rashomon.search.analysis.page import ANALYSIS_FILE, analysis_page
 
     path = directory / ANALYSIS_FILE
     try:

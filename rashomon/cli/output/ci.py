@@ -9,11 +9,10 @@ from xml.etree.ElementTree import Element
 
 from rich.text import Text
 
-from rashomon.cli.output.echo import warn
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import verdict_cell
-from rashomon.harness.campaign.locate import builtin_campaigns
-from rashomon.harness.errors import (
+from rashomon.common.echo import warn
+from rashomon.common.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
     EXIT_INTERRUPTED,
@@ -21,7 +20,8 @@ from rashomon.harness.errors import (
     EXIT_UNKNOWN,
     EXIT_VIOLATION,
 )
-from rashomon.harness.files import write_atomically
+from rashomon.common.files import write_atomically
+from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.outcome import CommandOutcome, Tally, conclude, conclude_runs
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
 from rashomon.harness.report.junit import (

@@ -9,8 +9,8 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.cli.output.terminal import VERDICT_STYLE, plain_table, print_indented
+from rashomon.common.text import visible
 from rashomon.harness.diagnosis.consistency import MAX_ADVICE, ConsistencyTable, open_advice
-from rashomon.harness.history.values import visible
 
 _STYLE_BY_STATE = {
     "violated": VERDICT_STYLE["violation"],

@@ -7,11 +7,11 @@ from collections.abc import Collection, Sequence
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.flow_trials import FLOWS, FindingKey
 from rashomon.cli.output.terminal import print_finding, print_indented
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.history.flow_trials import FLOWS, FindingKey
 
 
 class EarlyFindings:

@@ -6,12 +6,12 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from rashomon.checking.checkers.text.finding_lines import describe_kind
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.operations import grouped
 from rashomon.cli.output.ci import campaign_name, stored_proof, verdict_text
-from rashomon.harness.checkers.text.finding_lines import describe_kind
-from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.common.errors import RunFailed
 from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, summarize_accepted
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.simulation.explore.exploration import CaseResult, Exploration
 from rashomon.simulation.explore.save import shrink_command

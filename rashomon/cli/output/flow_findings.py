@@ -7,12 +7,12 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.history.flow_trials import FindingKey
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import print_indented, print_line, print_plain
 from rashomon.flows.search_state import FlowFinding, FlowOutcome, flow_findings, number_of_finding
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.history.flow_trials import FindingKey
+from rashomon.search.real.search import Search
+from rashomon.search.real.trials import Trial
 
 
 class FlowPrinter:

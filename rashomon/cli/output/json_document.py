@@ -11,8 +11,8 @@ from typing import Any
 
 import click
 
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, BadInput, RashomonError
-from rashomon.harness.history.values import visible
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, BadInput, RashomonError
+from rashomon.common.text import visible
 
 JsonFields = dict[str, Any]
 """The fields of a command's JSON document. The command adds them as soon as it knows them."""

@@ -8,20 +8,20 @@ from pathlib import Path
 
 from rich.console import Console
 
-from rashomon.analysis.summary import SearchSummary
+from rashomon.checking.history.scenes import SCENE_SECONDS
 from rashomon.cli.output.flow_findings import FlowPrinter, describe_briefly
 from rashomon.cli.output.real_progress import print_cause
 from rashomon.cli.output.terminal import print_line, print_plain
+from rashomon.common.text import counted
 from rashomon.flows.search_state import FlowRun, flow_findings
-from rashomon.harness.explore.real.resume import campaign_path
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import SearchFinding
-from rashomon.harness.explore.real.trials import ISOLATING, Trial
-from rashomon.harness.history.scenes import SCENE_SECONDS
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.search.analysis.summary import SearchSummary
+from rashomon.search.real.resume import campaign_path
+from rashomon.search.real.search import Search
+from rashomon.search.real.state import SearchFinding
+from rashomon.search.real.trials import ISOLATING, Trial
 
 
 class FindingPrinter:

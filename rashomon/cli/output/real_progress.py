@@ -7,24 +7,24 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.request_steps import describe_request
 from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, print_line, print_plain
+from rashomon.common.text import counted
 from rashomon.flows.search_state import FlowOutcome
-from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.earlier_formats import result_of
-from rashomon.harness.explore.real.estimate import estimate_first_pass
-from rashomon.harness.explore.real.findings import damage_of
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import RealFinding, SearchState
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.request_steps import describe_request
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.text import counted
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.real.earlier_formats import result_of
+from rashomon.search.real.estimate import estimate_first_pass
+from rashomon.search.real.findings import damage_of
+from rashomon.search.real.search import Search
+from rashomon.search.real.state import RealFinding, SearchState
+from rashomon.search.real.trials import RunOutcome, Trial
 
 
 class FindingTitle(NamedTuple):

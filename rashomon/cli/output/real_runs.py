@@ -10,8 +10,11 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
-from rashomon.analysis.consistency import describe_allowances
-from rashomon.analysis.coverage import describe_kinds, describe_left_out
+from rashomon.checking.checkers.guarantees import LOSSES
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.request_steps import name_of
 from rashomon.cli.case import RunProgress
 from rashomon.cli.output.flow_findings import FlowPrinter
 from rashomon.cli.output.real_findings import describe_trial
@@ -21,18 +24,15 @@ from rashomon.cli.output.real_progress import (
     title_of,
 )
 from rashomon.cli.output.terminal import LiveDisplay, print_finding, print_indented, print_line
+from rashomon.common.text import counted, join_names
 from rashomon.flows.search_state import FlowOutcome
-from rashomon.harness.checkers.guarantees import LOSSES
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.earlier_formats import result_of
-from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.request_steps import name_of
-from rashomon.harness.text import counted, join_names
+from rashomon.search.analysis.consistency import describe_allowances
+from rashomon.search.analysis.coverage import describe_kinds, describe_left_out
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.real.earlier_formats import result_of
+from rashomon.search.real.plan import Plan
+from rashomon.search.real.search import Search
+from rashomon.search.real.trials import RunOutcome, Trial
 
 
 class _WatchedProgress(RunProgress):

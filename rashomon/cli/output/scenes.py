@@ -8,11 +8,11 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.history.scenes import SceneProof, SceneReport
 from rashomon.cli.output.terminal import print_indented, print_line
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.files import write_atomically
-from rashomon.harness.history.scenes import SceneProof, SceneReport
-from rashomon.harness.history.values import visible
+from rashomon.common.errors import RunFailed
+from rashomon.common.files import write_atomically
+from rashomon.common.text import visible
 from rashomon.harness.runs.directories import make_results_directory
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.checkers.text.finding_lines import split_finding
 from rashomon.cli.output.terminal import print_finding, print_indented, print_line, print_plain
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.spec.run import RunSpec

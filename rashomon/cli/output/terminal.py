@@ -20,10 +20,10 @@ from rich.segment import Segment
 from rich.table import Column, Table
 from rich.text import Text
 
-from rashomon.harness.history.values import visible
+from rashomon.common.text import visible
 
 if TYPE_CHECKING:
-    from rashomon.harness.checkers.text.finding_lines import FindingLines
+    from rashomon.checking.checkers.text.finding_lines import FindingLines
 
 VERDICT_STYLE = {"valid": "bold green", "violation": "bold red", "unknown": "bold yellow"}
 _LINE_EVERY_SECONDS = 5.0

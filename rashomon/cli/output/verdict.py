@@ -18,6 +18,11 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.checking.checkers.linearizable.checker import without_other_outcomes
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.checkers.run.fault_evidence import FaultsChecker
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.history.operations import grouped
 from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import (
     print_crash_evidence,
@@ -35,13 +40,9 @@ from rashomon.cli.output.terminal import (
     without_asides,
     wraps_lines,
 )
-from rashomon.harness.checkers.linearizable.checker import without_other_outcomes
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.common.errors import announced
+from rashomon.common.text import counted, list_first
 from rashomon.harness.diagnosis.finding_order import worst_first
-from rashomon.harness.errors import announced
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.narration.story import Story
@@ -49,7 +50,6 @@ from rashomon.harness.report.page import is_advice_optional, notes_on_client
 from rashomon.harness.report.summary import limits_sentence, shrink_command, silent_sentence, warning_sentences
 from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.runs.simulated_steps import is_timing_note
-from rashomon.harness.text import counted, list_first
 
 _MAX_FIRST_FINDINGS = 3
 _MAX_FAULT_NUMBERS = 3

@@ -18,11 +18,11 @@ from itertools import takewhile
 from math import comb
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import FlowTrial, Schedule, TrialMessage
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import CLIENT
 from rashomon.flows.checkers.harm import Harm, harm_of
 from rashomon.flows.checkers.serial import HALF_DONE, REPETITIONS, WRONG_STATE, Deviation, Order, SerialModel
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import FlowTrial, Schedule, TrialMessage
 
 MAX_CHANCE = 0.001
 """The `FlowPlan.max_chance` of new runs."""

@@ -13,6 +13,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from rashomon.checking.checkers.checker import Checker, CheckerTraits, CheckOptions
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.conditions import OPERATIONS_WORKED
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.flow_trials import FLOWS, RecordedFlow, as_json, find_flows
 from rashomon.flows.checkers.causes import find_causes
 from rashomon.flows.checkers.details import RACES, RaceDetails
 from rashomon.flows.checkers.evidence import REASON_BY_OVERLAP, is_chance, problems_of_flow
@@ -26,12 +32,6 @@ from rashomon.flows.checkers.merging import MergedCause, merge_causes
 from rashomon.flows.checkers.notes import accepted_findings, describe_left_out, describe_notes
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.flows.checkers.tables import TableRow, rows_of_proof
-from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.flow_trials import FLOWS, RecordedFlow, as_json, find_flows
 
 
 class FlowsChecker(Checker):

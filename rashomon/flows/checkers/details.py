@@ -11,8 +11,8 @@ from contextlib import suppress
 import msgspec
 from msgspec import Struct
 
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.history.flow_trials import FindingKey
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.flow_trials import FindingKey
 
 RACES = "races"
 

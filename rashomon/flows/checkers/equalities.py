@@ -11,6 +11,7 @@ import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from rashomon.checking.history.operations import grouped
 from rashomon.flows.checkers.fields import (
     DUPLICATES,
     EQUAL_TO,
@@ -22,7 +23,6 @@ from rashomon.flows.checkers.fields import (
     name_of_field,
 )
 from rashomon.flows.checkers.layout import ArrayRow, FieldValue
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.word_lists import PRIMARY_KEY
 
 _LONG = 8

@@ -6,6 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import product
 
+from rashomon.checking.history.flow_trials import READING_METHODS, ActionResponse, FlowTrial, Overlap
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import join_names, shorten
 from rashomon.flows.checkers.causes import RaceCause
 from rashomon.flows.checkers.fields import EQUALITIES, FieldPath, name_of_field
 from rashomon.flows.checkers.jobs import job_states
@@ -13,9 +16,6 @@ from rashomon.flows.checkers.noise import EXACT_RULES, FieldRule
 from rashomon.flows.checkers.observers import blind_observers, observers_without_data, unobserved_trials
 from rashomon.flows.checkers.refusals import describe_exchange, is_success, refusal_in
 from rashomon.flows.checkers.serial import REPETITIONS, Deviation, SerialModel
-from rashomon.harness.history.flow_trials import READING_METHODS, ActionResponse, FlowTrial, Overlap
-from rashomon.harness.history.operations import grouped
-from rashomon.harness.text import join_names, shorten
 
 REASON_BY_OVERLAP: dict[Overlap | None, str] = {
     "never started": "the second request could not start while the first was delayed",

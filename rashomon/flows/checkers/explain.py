@@ -5,6 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
+from rashomon.checking.history.flow_trials import (
+    PAGE_BODY,
+    READING_METHODS,
+    FlowTrial,
+    RecordedFlow,
+    Schedule,
+    TrialMessage,
+)
+from rashomon.checking.history.response_patterns import as_text
+from rashomon.checking.history.values import single_line
+from rashomon.common.text import counted, join_names, list_first
 from rashomon.faults.cluster import CLIENT
 from rashomon.flows.checkers.causes import RaceCause, before_hold, held_message
 from rashomon.flows.checkers.details import ComparedField, RaceDetails
@@ -24,18 +35,7 @@ from rashomon.flows.checkers.serial import (
     orders_of,
 )
 from rashomon.flows.checkers.tables import SERIAL, TableRow, rows_of_deviation
-from rashomon.harness.history.flow_trials import (
-    PAGE_BODY,
-    READING_METHODS,
-    FlowTrial,
-    RecordedFlow,
-    Schedule,
-    TrialMessage,
-)
-from rashomon.harness.history.response_patterns import as_text
-from rashomon.harness.history.values import single_line
 from rashomon.harness.spec.accept import accept_line
-from rashomon.harness.text import counted, join_names, list_first
 
 _MAX_ROWS = 8
 _MAX_OTHER_PAIRS = 3

@@ -17,8 +17,8 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Any, TypeVar
 
+from rashomon.checking.history.flow_values import CHANGE, TIME_PATTERN
 from rashomon.flows.checkers.amounts import FORMATTED_NUMBER
-from rashomon.harness.history.flow_values import CHANGE, TIME_PATTERN
 
 FieldPath = tuple[str, ...]
 Fields = dict[FieldPath, list[Any]]

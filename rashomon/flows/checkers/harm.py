@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 from enum import IntEnum
 
+from rashomon.checking.history.flow_trials import FlowTrial
 from rashomon.flows.checkers.fields import EQUALITIES, FieldPath
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.serial import Deviation, SerialModel
-from rashomon.harness.history.flow_trials import FlowTrial
 
 _LOG_TABLE = re.compile(
     r"(?i)(?<!cata)(?<!b)logs?$|history|audit|events?$|activit|timeline|comments?$|notification|^journals?(_details)?$"

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from rashomon.checking.history.flow_trials import FlowPlan, FlowTrial
 from rashomon.flows.checkers.fields import FieldPath, words_of
 from rashomon.flows.checkers.layout import TrialSnapshot
 from rashomon.flows.checkers.noise import FieldRule, Noise
-from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial
 from rashomon.harness.word_lists import FAILURE_VALUE
 
 Tables = dict[str, dict[str, list[dict[str, Any]]]]

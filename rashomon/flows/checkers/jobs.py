@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import FlowPlan, FlowTrial
+from rashomon.checking.history.response_patterns import as_text, values_at
 from rashomon.flows.checkers.fields import FieldPath, own_data
-from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial
-from rashomon.harness.history.response_patterns import as_text, values_at
 
 
 class JobState(NamedTuple):

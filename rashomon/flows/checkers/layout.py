@@ -13,6 +13,8 @@ from functools import partial
 from itertools import chain, count
 from typing import Any, NamedTuple
 
+from rashomon.checking.history.flow_trials import FlowPlan
+from rashomon.checking.history.flow_values import TIME_PATTERN
 from rashomon.flows.checkers.fields import (
     KEY,
     LENGTH,
@@ -25,8 +27,6 @@ from rashomon.flows.checkers.fields import (
     words_of,
 )
 from rashomon.flows.checkers.times import TrialSpan
-from rashomon.harness.history.flow_trials import FlowPlan
-from rashomon.harness.history.flow_values import TIME_PATTERN
 
 _PHRASE = re.compile(r"\s|^/[a-z]+/|://|\||^[a-z_]+:\w")
 _TIME = re.compile(TIME_PATTERN)

@@ -20,14 +20,14 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any
 
+from rashomon.checking.history.flow_trials import FlowPlan
+from rashomon.checking.history.flow_values import CHANGE
+from rashomon.checking.history.values import is_boolean_or_null
 from rashomon.flows.checkers.amounts import UsualAmounts, as_number
 from rashomon.flows.checkers.equalities import Equalities
 from rashomon.flows.checkers.fields import LENGTH, ROWS, FieldPath, Fields, is_ignored, name_of_field, unordered, varies
 from rashomon.flows.checkers.layout import ArrayRow, FieldValue, StateLayout, TrialSnapshot
 from rashomon.flows.checkers.times import TimeDistance, UsualDistances, distance_of
-from rashomon.harness.history.flow_trials import FlowPlan
-from rashomon.harness.history.flow_values import CHANGE
-from rashomon.harness.history.values import is_boolean_or_null
 
 _NOISE = "<varies>"
 

@@ -6,14 +6,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from rashomon.checking.history.flow_trials import AcceptedFinding, FlowTrial, RecordingCoverage
+from rashomon.checking.history.values import single_line
+from rashomon.common.text import counted, join_names, list_first, shorten
 from rashomon.flows.checkers.fields import differing_fields, name_of_field, own_data
 from rashomon.flows.checkers.layout import TrialSnapshot
 from rashomon.flows.checkers.noise import Noise
 from rashomon.flows.checkers.refusals import DECLARED, ResponseKind, is_success
 from rashomon.flows.checkers.serial import SERVER_ERROR, SerialModel, orders_of
-from rashomon.harness.history.flow_trials import AcceptedFinding, FlowTrial, RecordingCoverage
-from rashomon.harness.history.values import single_line
-from rashomon.harness.text import counted, join_names, list_first, shorten
 
 _MAX_LISTED_FIELDS = 12
 _MAX_LISTED_PAIRS = 5

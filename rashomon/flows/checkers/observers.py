@@ -6,13 +6,13 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
+from rashomon.checking.history.flow_trials import FlowPlan, ObservedValue
+from rashomon.checking.history.values import single_line
+from rashomon.common.text import shorten
 from rashomon.flows.checkers.fields import LENGTH, UNIQUE, FieldPath, name_of_field, template_of
 from rashomon.flows.checkers.noise import EXACT_RULES, FieldRule
 from rashomon.flows.checkers.refusals import DECLARED, describe_exchange, is_success, refusal_in
 from rashomon.flows.checkers.serial import REPETITIONS, SerialModel
-from rashomon.harness.history.flow_trials import FlowPlan, ObservedValue
-from rashomon.harness.history.values import single_line
-from rashomon.harness.text import shorten
 
 
 def observers_without_data(model: SerialModel) -> Iterator[str]:

@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import asdict
 
+from rashomon.checking.history.flow_trials import ActionResponse, FlowPlan, FlowTrial, ObservedValue, RefusalPattern
+from rashomon.checking.history.response_patterns import as_text, matches
+from rashomon.common.text import shorten
 from rashomon.flows.checkers.fields import template_of, unordered, varies
-from rashomon.harness.history.flow_trials import ActionResponse, FlowPlan, FlowTrial, ObservedValue, RefusalPattern
-from rashomon.harness.history.response_patterns import as_text, matches
-from rashomon.harness.text import shorten
 
 DECLARED = "refused"
 _TOO_MANY_REQUESTS = 429

@@ -15,6 +15,18 @@ from functools import cached_property
 from itertools import combinations, permutations, product
 from typing import Any, NamedTuple
 
+from rashomon.checking.history.flow_trials import (
+    AcceptedFinding,
+    FlowPlan,
+    FlowTrial,
+    ObservedValue,
+    PlannedRequest,
+    Schedule,
+    StepFault,
+)
+from rashomon.checking.history.request_steps import name_of
+from rashomon.common.fault_catalog import fault_traits
+from rashomon.common.text import join_names
 from rashomon.flows.checkers.fields import (
     LOCATION,
     STATUS,
@@ -35,18 +47,6 @@ from rashomon.flows.checkers.layout import TrialSnapshot, lines_by_template
 from rashomon.flows.checkers.noise import Noise
 from rashomon.flows.checkers.refusals import ResponseKind, ResponseKinds
 from rashomon.flows.checkers.times import TrialSpan
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import (
-    AcceptedFinding,
-    FlowPlan,
-    FlowTrial,
-    ObservedValue,
-    PlannedRequest,
-    Schedule,
-    StepFault,
-)
-from rashomon.harness.history.request_steps import name_of
-from rashomon.harness.text import join_names
 
 WRONG_STATE = "wrong state"
 WRONG_STATUS = "wrong status"

@@ -8,6 +8,11 @@ from functools import partial
 from itertools import chain, zip_longest
 from typing import Any, NamedTuple
 
+from rashomon.checking.history.flow_trials import FlowTrial
+from rashomon.checking.history.flow_values import CHANGE
+from rashomon.checking.history.operations import grouped
+from rashomon.checking.history.values import single_line
+from rashomon.common.text import shorten
 from rashomon.flows.checkers.details import ComparedField
 from rashomon.flows.checkers.fields import (
     EQUAL_TO,
@@ -22,11 +27,6 @@ from rashomon.flows.checkers.fields import (
 )
 from rashomon.flows.checkers.harm import harm_of_field
 from rashomon.flows.checkers.serial import Deviation, SerialModel
-from rashomon.harness.history.flow_trials import FlowTrial
-from rashomon.harness.history.flow_values import CHANGE
-from rashomon.harness.history.operations import grouped
-from rashomon.harness.history.values import single_line
-from rashomon.harness.text import shorten
 
 SERIAL = "one at a time"
 _MAX_VALUE_LENGTH = 40

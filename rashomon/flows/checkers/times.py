@@ -10,7 +10,7 @@ from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from rashomon.harness.history.flow_values import MONTHS, TIME_PATTERN
+from rashomon.checking.history.flow_values import MONTHS, TIME_PATTERN
 
 _MINUTE = 60
 _HOUR = 3600

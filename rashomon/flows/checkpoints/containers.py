@@ -15,6 +15,7 @@ from urllib.parse import unquote
 
 from docker.types import Mount
 
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.faults.cluster import ClusterError
 from rashomon.flows.checkpoints import helper
 from rashomon.flows.checkpoints.files import SQLITE, SQLITE_HEADER
@@ -25,7 +26,6 @@ from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.hosts.docker.generated_file import COPIED_FILES
 from rashomon.harness.clusters.hosts.docker.holder import PYTHON, machine_directories
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.compose.format import ComposeService
 from rashomon.harness.systems.compose.images import BROKERS

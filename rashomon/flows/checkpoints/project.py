@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
+from rashomon.common.text import join_names, list_names
 from rashomon.faults.cluster import ClusterError
 from rashomon.flows.checkpoints.rows import RowStore
 from rashomon.flows.checkpoints.store import (
@@ -25,7 +26,6 @@ from rashomon.flows.database.observers import DatabaseObservers
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_path
 from rashomon.harness.systems.compose.system import ComposeSystem
-from rashomon.harness.text import join_names, list_names
 
 if TYPE_CHECKING:
     from rashomon.flows.checkpoints.containers import ContainerStores

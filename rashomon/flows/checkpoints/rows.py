@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+from rashomon.common.text import list_names
 from rashomon.faults.cluster import ClusterError
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkpoints.store import (
@@ -27,7 +28,6 @@ from rashomon.flows.database.journal import (
     RowRestorer,
     UnrestorableRows,
 )
-from rashomon.harness.text import list_names
 
 Result = TypeVar("Result")
 

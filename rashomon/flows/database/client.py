@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from queue import Empty, SimpleQueue
 from typing import IO, Any, Literal
 
-from rashomon.harness.text import shorten
+from rashomon.common.text import shorten
 from rashomon.secrets.redact import redact
 
 _RESPONSE_SECONDS = 30.0

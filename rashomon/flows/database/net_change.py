@@ -8,9 +8,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from rashomon.checking.history.operations import grouped
 from rashomon.flows.database.journal import MIN_DISTINCT_ID, Row, RowChange
 from rashomon.flows.database.value_changes import TrialPeriod, changes_of_row, replaced_values
-from rashomon.harness.history.operations import grouped
 
 
 @dataclass

@@ -7,6 +7,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
+from rashomon.checking.history.flow_trials import FlowTrial, ObservedValue
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import join_names, list_names
 from rashomon.faults.cluster import ClusterError
 from rashomon.flows.database.client import SqlError, find_server
 from rashomon.flows.database.journal import RowJournal, new_id_ranges
@@ -16,13 +19,10 @@ from rashomon.flows.database.postgresql import PostgresJournal
 from rashomon.flows.database.value_changes import TrialPeriod
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_path
-from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.hashed_secrets import redact_rows
 from rashomon.harness.systems.http.flows import CommandStep, DatabaseStep, Flow
-from rashomon.harness.text import join_names, list_names
 
 
 class DatabaseObservers:

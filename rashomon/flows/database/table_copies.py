@@ -10,8 +10,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from rashomon.checking.history.operations import grouped
 from rashomon.flows.database.journal import ObservedTable, Row, RowChange
-from rashomon.harness.history.operations import grouped
 
 CASCADING_RULES = ("CASCADE", "SET NULL")
 

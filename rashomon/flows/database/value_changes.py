@@ -8,11 +8,11 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
+from rashomon.checking.history.flow_values import CHANGE
 from rashomon.flows.checkers.amounts import as_number
 from rashomon.flows.checkers.fields import LENGTH, embedded_json, template_of
 from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.database.journal import ObservedTable, Row
-from rashomon.harness.history.flow_values import CHANGE
 
 _TIME_ZONE_STEP_SECONDS = 900
 _MAX_TIME_ZONE_SECONDS = 15 * 3600

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.checking.history.flow_trials import READING_METHODS
 
 _ASSET_PATH = re.compile(
     r"(?i)\.(s?css|m?js|[jt]sx|ts|vue|svelte|map|wasm|png|jpe?g|gif|svg|ico|webp|avif|woff2?|[ot]tf|eot|mp[34]|webm"

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qsl
 
+from rashomon.common.yaml_document import to_list
 from rashomon.flows.har.exchanges import LiteralResponse
 from rashomon.flows.har.fields import URL_START, parse_json
 from rashomon.flows.har.names import looks_random, may_be_short_ids
@@ -14,7 +15,6 @@ from rashomon.flows.har.routes import mask_path, printable
 from rashomon.harness.systems.executables.http_requests import LOGIN_PAGE
 from rashomon.harness.systems.http.steps import redact_url
 from rashomon.harness.word_lists import ERROR_CLASS, ERROR_KEY, FAILURE_WORD, REFUSAL_WORD, SUCCESS_KEY
-from rashomon.harness.yaml_document import to_list
 from rashomon.secrets.redact import redact
 
 _CLASSES = re.compile(r"""<\w+\s([^<>]*?\bclass=["']([^"'<>]*)["'][^<>]*)>(?!\s*</)""")

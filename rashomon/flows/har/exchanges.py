@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.checking.history.flow_trials import READING_METHODS
 
 
 class LiteralRequest(NamedTuple):

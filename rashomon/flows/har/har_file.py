@@ -17,11 +17,11 @@ from urllib.parse import SplitResult, quote, quote_plus, urlsplit
 
 import msgspec
 
+from rashomon.checking.history.flow_trials import READING_METHODS
+from rashomon.common.errors import BadInput
 from rashomon.flows.har.assets import is_asset
 from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse
 from rashomon.flows.har.fields import boundary_of
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.flow_trials import READING_METHODS
 
 _HTTP_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 _DROPPED_HEADER = re.compile(

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.checking.history.flow_trials import READING_METHODS
+from rashomon.common.errors import BadInput
 
 MAX_RESPONSE_BYTES = 8 * 2**20
 """A larger response is recorded without its body."""

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from rashomon.common.errors import BadInput
 from rashomon.flows.har.cookies import SESSION_COOKIE, received_cookies, sent_cookies
 from rashomon.flows.har.exchanges import RecordedRequest, Recording
 from rashomon.flows.har.fields import request_fields, response_fields
@@ -30,7 +31,6 @@ from rashomon.flows.har.secrets import (
     short_passwords,
     unnamed_passwords,
 )
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.secrets.redact import learn_issued, learn_secrets
 

@@ -7,13 +7,13 @@ from collections.abc import Container, Iterator
 from string import punctuation
 from urllib.parse import quote, unquote
 
+from rashomon.checking.history.flow_trials import READING_METHODS
+from rashomon.common.text import shorten
+from rashomon.common.yaml_document import to_list
 from rashomon.flows.har.exchanges import LiteralRequest
 from rashomon.flows.har.fields import parse_json, request_fields
 from rashomon.flows.har.names import looks_random, words_of
-from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.text import shorten
 from rashomon.harness.word_lists import ACCOUNT_CHANGE, LOGIN, LOGOUT, PASSWORD_LOGIN, SESSION_DELETION, SIGNS_OBJECT
-from rashomon.harness.yaml_document import to_list
 from rashomon.secrets.known import MIN_SECRET_LENGTH
 
 _MAX_LENGTH = 120

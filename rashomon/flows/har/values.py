@@ -13,6 +13,7 @@ from operator import attrgetter
 from typing import Any
 from urllib.parse import quote, unquote
 
+from rashomon.checking.history.operations import grouped
 from rashomon.flows.har.exchanges import LiteralResponse, RecordedRequest
 from rashomon.flows.har.fields import (
     URL_START,
@@ -36,7 +37,6 @@ from rashomon.flows.har.names import (
     noun_of,
 )
 from rashomon.flows.har.secrets import is_token_name
-from rashomon.harness.history.operations import grouped
 
 _LARGE_ID_DIGITS = 8
 """An ID with this many digits is random, or comes from a sequence that the search has moved."""

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from rashomon.common.text import join_names
 from rashomon.flows.checkers.fields import is_ignored
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.database.journal import Row, RowChange
-from rashomon.harness.text import join_names
 
 Changes = Mapping[str, Sequence[RowChange]]
 """The changed rows, by service."""

@@ -23,6 +23,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import NamedTuple
 
+from rashomon.checking.history.operations import grouped
+from rashomon.checking.history.request_steps import name_of
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.refusals import is_success
 from rashomon.flows.checkers.times import unix_seconds
@@ -48,8 +50,6 @@ from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
-from rashomon.harness.history.operations import grouped
-from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.http.flows import RecordingSettings
 
 _RETRY_SECONDS = 0.5

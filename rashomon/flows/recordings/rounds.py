@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Protocol
 
+from rashomon.checking.history.flow_trials import FlowEnd, PairProgress
 from rashomon.flows.checkers.evidence import problems_of_flow
 from rashomon.flows.checkers.harm import Harm, harm_of
 from rashomon.flows.examiner import FlowExaminer
 from rashomon.flows.finder import FlowFinder
 from rashomon.flows.recordings.pairs import RequestPair
 from rashomon.flows.trials import OutOfTime
-from rashomon.harness.history.flow_trials import FlowEnd, PairProgress
 
 _EARLY_CONFIRMATION_SHARE = 0.3
 _POSTPONING_SHARE = 0.8

@@ -24,6 +24,23 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+from rashomon.checking.history.flow_trials import (
+    PAGE_BODY,
+    ActionResponse,
+    FlowEnd,
+    FlowPlan,
+    FlowTrial,
+    ObservedValue,
+    PairProgress,
+    PlannedRequest,
+    RecordingCoverage,
+    Schedule,
+    UnfinishedRecording,
+    flow_event,
+)
+from rashomon.checking.history.request_steps import name_of
+from rashomon.common.errors import NOTICES
+from rashomon.common.text import counted, join_names
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.merging import is_known_cause
 from rashomon.flows.checkers.refusals import is_success
@@ -56,27 +73,10 @@ from rashomon.flows.recordings.stages import PairPlacement, StageFinder, placeme
 from rashomon.flows.steps import DataRenewed, StepFailed, TrialSteps, failing_step_on
 from rashomon.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner
 from rashomon.flows.workload import FlowsOptions
-from rashomon.harness.errors import NOTICES
-from rashomon.harness.history.flow_trials import (
-    PAGE_BODY,
-    ActionResponse,
-    FlowEnd,
-    FlowPlan,
-    FlowTrial,
-    ObservedValue,
-    PairProgress,
-    PlannedRequest,
-    RecordingCoverage,
-    Schedule,
-    UnfinishedRecording,
-    flow_event,
-)
-from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.hashed_secrets import redact_json, redact_rows
 from rashomon.harness.systems.http.flows import RecordingSettings
 from rashomon.harness.systems.http.steps import redact_url
-from rashomon.harness.text import counted, join_names
 from rashomon.node.registry import unknown_name
 
 _OPTIONAL_SHARE = 0.8

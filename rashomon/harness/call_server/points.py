@@ -13,10 +13,7 @@ from collections.abc import Collection, Sequence
 from enum import Enum, auto
 from typing import NamedTuple, TypeVar
 
-from rashomon.harness.call_server.files import FileCall
-from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.call_server.process import process_id
-from rashomon.harness.crash_points import (
+from rashomon.common.crash_points import (
     ANY,
     MAX_POINTS,
     START,
@@ -26,6 +23,9 @@ from rashomon.harness.crash_points import (
     is_selected,
     masked_path,
 )
+from rashomon.harness.call_server.files import FileCall
+from rashomon.harness.call_server.notifications import SuspendedCall
+from rashomon.harness.call_server.process import process_id
 
 _SEQUENCE_SECONDS = 0.25
 """Calls that come within this time belong to one sequence, such as a snapshot."""

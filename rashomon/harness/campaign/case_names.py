@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.database_url import is_database_url, short_url
-from rashomon.harness.errors import BadInput
+from rashomon.common.database_url import is_database_url, short_url
+from rashomon.common.errors import BadInput
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.secrets.redact import redact_input
 

@@ -15,6 +15,13 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, ValidationError, ValidationInfo
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import Checker
+from rashomon.checking.history.values import show
+from rashomon.checking.require import RequireSpec
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import counted
+from rashomon.common.yaml_document import KeyPath, explain, to_list, validation_error
 from rashomon.faults.targets import part_problem
 from rashomon.harness.campaign.consistency import check_overrides
 from rashomon.harness.campaign.defaults import (
@@ -43,14 +50,9 @@ from rashomon.harness.campaign.validate import (
     check_workload,
     find_class,
 )
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Checker
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.accept import AcceptEntry, FilePattern
 from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
-from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import (
     MAX_PROGRAM_REPLICAS,
     MAX_REPLICAS,
@@ -70,9 +72,7 @@ from rashomon.harness.spec.run import (
 )
 from rashomon.harness.systems.by_name import with_consistency
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import KeyPath, explain, to_list, validation_error
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SERVER, SPARE

@@ -13,10 +13,10 @@ from typing import Any, get_type_hints
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import target_problem
 from rashomon.faults.traits import FaultTraits
-from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import source_of
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.protocol import Protocol

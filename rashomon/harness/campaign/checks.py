@@ -7,9 +7,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers import run as run_checkers_package
-from rashomon.harness.checkers.checker import (
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers import run as run_checkers_package
+from rashomon.checking.checkers.checker import (
     Checker,
     CheckerTraits,
     CheckOptions,
@@ -17,12 +17,12 @@ from rashomon.harness.checkers.checker import (
     Limits,
     run_checker,
 )
-from rashomon.harness.checkers.guarantees import DATA_GUARANTEES, REPLICAS_RECOVER, WRITES_KEPT, guarantee_of
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.assertions import Assertions
-from rashomon.harness.checkers.run.client_errors import OVERLOAD, ClientErrors
-from rashomon.harness.checkers.run.conditions import (
+from rashomon.checking.checkers.guarantees import DATA_GUARANTEES, REPLICAS_RECOVER, WRITES_KEPT, guarantee_of
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.assertions import Assertions
+from rashomon.checking.checkers.run.client_errors import OVERLOAD, ClientErrors
+from rashomon.checking.checkers.run.conditions import (
     CALLS_WORKED,
     STAYED_INSIDE,
     UNREADABLE_KEY,
@@ -30,21 +30,21 @@ from rashomon.harness.checkers.run.conditions import (
     full_store_result,
     interference_result,
 )
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
-from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
-from rashomon.harness.checkers.run.loss_effects import mark_effects_of_losses
-from rashomon.harness.checkers.run.readings import under_both_readings
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.run.unconfirmed_losses import without_unconfirmed_losses
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.checkers.text.initial_value_hint import with_hints_for_programs
-from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
-from rashomon.harness.checkers.text.other_keys import with_other_keys
-from rashomon.harness.checkers.text.resent_requests import with_resent_requests
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import pair_events
+from rashomon.checking.checkers.run.fault_evidence import FaultsChecker
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
+from rashomon.checking.checkers.run.liveness import NO_PROGRESS, Liveness
+from rashomon.checking.checkers.run.loss_effects import mark_effects_of_losses
+from rashomon.checking.checkers.run.readings import under_both_readings
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.run.unconfirmed_losses import without_unconfirmed_losses
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.checkers.text.initial_value_hint import with_hints_for_programs
+from rashomon.checking.checkers.text.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.checking.checkers.text.other_keys import with_other_keys
+from rashomon.checking.checkers.text.resent_requests import with_resent_requests
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS

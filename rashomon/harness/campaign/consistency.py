@@ -5,16 +5,16 @@ from __future__ import annotations
 import math
 from collections.abc import Collection
 
+from rashomon.checking.checkers.isolation.models import MODEL_OF
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.history.sql_levels import SQL_LEVELS
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.campaign.checks import checker_names
-from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import CAUSAL_MODELS, WEAK_MODELS, System
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
 

@@ -13,15 +13,16 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.anomalies import RESURRECTED_KEY
+from rashomon.checking.history.flow_trials import FLOWS
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.common.fault_catalog import FAULTS, with_implied_options
+from rashomon.common.yaml_document import explain, validation_error
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.extension_rules import cluster_rules
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
-from rashomon.harness.fault_catalog import FAULTS, with_implied_options
-from rashomon.harness.history.flow_trials import FLOWS
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.systems.by_name import system_of
@@ -30,7 +31,6 @@ from rashomon.harness.systems.system import CAUSAL_MODELS, WEAK_MODELS, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
-from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName, declared_traits

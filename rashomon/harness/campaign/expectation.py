@@ -8,7 +8,7 @@
 A violated invariant is always tolerated. It is the cause of an anomaly rather than a second anomaly, and only some
 clusters can detect it. To require it, a case expects `broken invariant`.
 
-The anomalies that an expected loss of data explains are part of that loss (`rashomon.harness.checkers.run.loss_effects`).
+The anomalies that an expected loss of data explains are part of that loss (`rashomon.checking.checkers.run.loss_effects`).
 
 `lists differ` is tolerated whenever a lost write is expected. A list that loses an append necessarily contradicts
 earlier reads as soon as it grows again. So is the milder `unacknowledged write lost`.
@@ -19,14 +19,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Any, NamedTuple, get_args
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES, UNACKNOWLEDGED_WRITE_LOST
+from rashomon.checking.checkers.isolation.models import Contradiction
+from rashomon.checking.checkers.result import CheckResult, Finding, Verdict
+from rashomon.checking.checkers.run.invariants import ReportedViolations
+from rashomon.common.yaml_document import to_list, validation_error
 from rashomon.harness.campaign.checks import checker_names, is_builtin
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES, UNACKNOWLEDGED_WRITE_LOST
-from rashomon.harness.checkers.isolation.models import Contradiction
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
-from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
 BROKEN_INVARIANT = "broken invariant"

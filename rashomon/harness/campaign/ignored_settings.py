@@ -11,24 +11,24 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import CheckerTraits
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.models.rule_model import RuleModel
+from rashomon.checking.checkers.rule_checker import RuleChecker
+from rashomon.checking.checkers.staleness import Staleness
+from rashomon.common.fault_catalog import fault_traits, ignored_options, make_fault, with_implied_options
+from rashomon.common.text import join_names, no_effect
+from rashomon.common.yaml_document import KeyPath, validation_error
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.checks import checker_names, checkers_of_values
 from rashomon.harness.campaign.defaults import called_functions, functions_of
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.validate import fault_context
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.models.rule_model import RuleModel
-from rashomon.harness.checkers.rule_checker import RuleChecker
-from rashomon.harness.checkers.staleness import Staleness
-from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault, with_implied_options
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec, Trigger
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import join_names, no_effect
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
-from rashomon.harness.yaml_document import KeyPath, validation_error
 from rashomon.node.registry import UnknownName, declared_traits
 
 OPTIONS_FOR_ONE_MESSAGE = ("from", "to", "connection")

@@ -58,6 +58,18 @@ from typing import Any, Literal
 import yaml
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
+from rashomon.checking.checkers.run.availability import Availability
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.common.errors import BadInput
+from rashomon.common.yaml_document import (
+    Document,
+    DocumentError,
+    KeyPath,
+    explain,
+    read_document,
+    to_list,
+    validation_error,
+)
 from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
 from rashomon.harness.campaign.defaults import default_workload, with_own_keys
@@ -70,9 +82,6 @@ from rashomon.harness.campaign.locate import (
 from rashomon.harness.campaign.recurrence import Recurrence, stored_recurrence
 from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
-from rashomon.harness.checkers.run.availability import Availability
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec.accept import AcceptEntry
 from rashomon.harness.spec.run import (
@@ -81,15 +90,6 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.http.document import DescriptionDocument
-from rashomon.harness.yaml_document import (
-    Document,
-    DocumentError,
-    KeyPath,
-    explain,
-    read_document,
-    to_list,
-    validation_error,
-)
 from rashomon.node.registry import unknown_name
 from rashomon.secrets.set_up import STORED_SECRET, key_with_secret
 

@@ -6,11 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.common.errors import BadInput
+from rashomon.common.files import PACKAGE_DIRECTORY
+from rashomon.common.yaml_document import read_document
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.harness.yaml_document import read_document
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import unknown_name
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from rashomon.common.errors import MissingAbility
+from rashomon.common.fault_catalog import make_fault
 from rashomon.harness.campaign.extension_rules import cluster_rules, workload_rules
 from rashomon.harness.clusters.capabilities import require_namespaces
-from rashomon.harness.errors import MissingAbility
-from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.abilities import OwnsResources, missing_for_upgrade

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 
+from rashomon.common.errors import BadInput
+from rashomon.common.text import join_names
 from rashomon.harness.campaign.defaults import functions_of
-from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import join_names
 from rashomon.harness.workloads import HARNESS_WORKLOADS, WORKLOADS, make_workload, workloads_with_operation
 
 

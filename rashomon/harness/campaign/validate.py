@@ -15,6 +15,16 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import Checker
+from rashomon.checking.checkers.options import CheckerOptions
+from rashomon.checking.history.functions import OPTIONAL
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.scenes import SCENE_SECONDS, SCENES
+from rashomon.checking.history.values import show
+from rashomon.common.fault_catalog import FAULTS, fault_traits, trigger_problem, with_implied_options
+from rashomon.common.text import join_names
+from rashomon.common.yaml_document import explain, validation_error
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import TARGETS, did_you_mean
@@ -22,15 +32,7 @@ from rashomon.harness.campaign.check_traits import explored_targets_problem, tra
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.campaign.extension_rules import workload_rules
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Checker
-from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.clusters.capabilities import run_context, uses_network_namespaces
-from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem, with_implied_options
-from rashomon.harness.history.functions import OPTIONAL
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
-from rashomon.harness.history.values import show
 from rashomon.harness.scenes.levels import required_levels
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.point import PointCondition, RequiredEvent
@@ -48,10 +50,8 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import join_names
 from rashomon.harness.workloads import MAELSTROM_WORKLOADS, WORKLOADS, default_candidates, has_lock_holders
 from rashomon.harness.workloads.workload import Workload
-from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.bugs import with_bugs
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES

@@ -16,10 +16,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any, Protocol
 
+from rashomon.common.files import python_path
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.executables.call_filter import INSIDE
-from rashomon.harness.files import python_path
 from rashomon.harness.systems.place import Environment
 
 _SERVER = "rashomon.harness.call_server.server"

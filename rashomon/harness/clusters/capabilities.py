@@ -15,12 +15,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.errors import MissingAbility
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import RunContext
 from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
-from rashomon.harness.errors import MissingAbility
 from rashomon.harness.systems.abilities import problem_of_upgrade
 from rashomon.harness.systems.interception import Interception, interception_for
 from rashomon.harness.systems.promotion_commands import can_promote

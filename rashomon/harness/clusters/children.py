@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.files import read_end
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
@@ -24,7 +25,6 @@ from rashomon.harness.clusters.guard import Guard, start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_group_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.files import read_end
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import HOST, Environment, ProgramEnded
 from rashomon.harness.systems.system import System

@@ -34,6 +34,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Protocol, Self, final, runtime_checkable
 
+from rashomon.common.files import MIN_FREE_BYTES
 from rashomon.faults.cluster import (
     CLIENT,
     ClusterError,
@@ -56,7 +57,6 @@ from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.scripts import ClusterScripts
 from rashomon.harness.clusters.supervisor import Supervisor
-from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.abilities import OwnsResources, StartsWithMembers
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.routers import has_routers, is_backend

@@ -20,10 +20,10 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from rashomon.common.files import python_path
 from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.rescued_logs import rescue_logs
-from rashomon.harness.files import python_path
 from rashomon.harness.systems.place import Environment
 from rashomon.secrets.redact import journal_of_secrets, learn_from_journal
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.timing import POLL_SECONDS
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import WaitNotices
-from rashomon.harness.history.operation_errors import OperationError
 
 _MIN_CLIENT_ERROR_SECONDS = 5.0
 _MANY_REPLICAS = 5

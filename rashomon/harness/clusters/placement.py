@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.capabilities import how_to_allow_namespaces
 from rashomon.harness.clusters.hosts.docker.context import engine_address
@@ -19,7 +20,6 @@ from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.hosts.docker.holder import PYTHON, machine_directories
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.records import state_directory, waiting_lock
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.in_runner import engine_path, is_in_runner
 from rashomon.harness.systems.compose.command import compose_command
 

@@ -25,12 +25,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
 
+from rashomon.common.files import write_atomically
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import ProcessId, find_marked, identify, is_alive, kill
 from rashomon.harness.clusters.rescued_logs import LOGS, logs_of_run
-from rashomon.harness.files import write_atomically
 
 CONTROLLER = "controller"
 """The key of `ClusterRecord.facts` that identifies the cluster's controller process."""

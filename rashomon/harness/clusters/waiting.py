@@ -7,8 +7,8 @@ from collections.abc import Callable, Generator
 from contextlib import closing
 from typing import TypeVar
 
+from rashomon.common.errors import NOTICES
 from rashomon.faults import timing
-from rashomon.harness.errors import NOTICES
 
 _NOTICE_SECONDS = 15.0
 

@@ -2,7 +2,7 @@
 
 Read these files first:
 
-- `record.py` computes the `Diagnosis` of a finding (`checkers/diagnosis.py`), which `results.json` stores with it.
+- `record.py` computes the `Diagnosis` of a finding (`checking/checkers/diagnosis.py`), which `results.json` stores with it.
 - `causes.py` is the ordered list of rules for causes. `explanation/` follows a value through the traffic for them.
 - `timeline.py` says who led, who took over and who was cut off.
 - `guarantees.py` and `consistency.py` fill the cells of the consistency report.

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from rashomon.harness.history.ballast import VALUE_LENGTH, is_ballast_key
-from rashomon.harness.history.counts import DEQUEUE, CountedKind
-from rashomon.harness.history.events import FINAL_READS, HARNESS, SERVER_ROLE, Event
-from rashomon.harness.history.functions import DELETE, OVERWRITES
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.sql_levels import STANDBY, level_of_key, level_on_standby
+from rashomon.checking.history.ballast import VALUE_LENGTH, is_ballast_key
+from rashomon.checking.history.counts import DEQUEUE, CountedKind
+from rashomon.checking.history.events import FINAL_READS, HARNESS, SERVER_ROLE, Event
+from rashomon.checking.history.functions import DELETE, OVERWRITES
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.sql_levels import STANDBY, level_of_key, level_on_standby
 from rashomon.harness.workloads.workload import Workload, keys_of, operation_of, written_keys
 from rashomon.node.machine import Operation
 

@@ -13,16 +13,16 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
-from rashomon.harness.checkers.diagnosis import AcceptedDamage
-from rashomon.harness.checkers.guarantees import severity_rank
+from rashomon.checking.checkers.anomalies import RESURRECTED_KEY
+from rashomon.checking.checkers.diagnosis import AcceptedDamage
+from rashomon.checking.checkers.guarantees import severity_rank
+from rashomon.checking.history.counts import FAULTS
+from rashomon.common.text import capitalize, counted, join_names
 from rashomon.harness.diagnosis.acceptance.entries import count_accepted, totals_by_guarantee
 from rashomon.harness.diagnosis.cell_evidence import name_of_fault
 from rashomon.harness.diagnosis.fault_kinds import NETWORK, NO_FAULT, PAUSE
-from rashomon.harness.history.counts import FAULTS
 from rashomon.harness.outcome import Tally
 from rashomon.harness.run_result import Damage, RunGuarantees
-from rashomon.harness.text import capitalize, counted, join_names
 
 _SYMPTOM_BY_ANOMALY = {
     "lost write": "a write was lost",

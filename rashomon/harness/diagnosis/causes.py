@@ -16,15 +16,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, MISSING_WRITE, guarantee_of
-from rashomon.harness.checkers.result import Finding
+from rashomon.checking.checkers.guarantees import DELETES_KEPT, LOSSES, MISSING_WRITE, guarantee_of
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.history.formats.jepsen import is_transaction
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operations import HistoryOperation
 from rashomon.harness.diagnosis.explanation import path_rules
 from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG, FoundCause
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.diagnosis.timeline import Takeover, Timeline
-from rashomon.harness.history.formats.jepsen import is_transaction
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation
 
 
 def is_lasting(finding: Finding) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from rashomon.harness.checkers.guarantees import (
+from rashomon.checking.checkers.guarantees import (
     DELETES_KEPT,
     READS_CURRENT,
     REPLICAS_RECOVER,
@@ -12,11 +12,11 @@ from rashomon.harness.checkers.guarantees import (
     TRANSACTIONS_ISOLATED,
     WRITES_KEPT,
 )
+from rashomon.checking.history import counts
+from rashomon.checking.history.counts import MIB, CountedKind, Counts
+from rashomon.checking.history.sql_levels import SQL_LEVELS
+from rashomon.common.text import capitalize, counted
 from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, NO_FAULT, PAUSE, POWER_LOSS, PROMOTION, RESTART
-from rashomon.harness.history import counts
-from rashomon.harness.history.counts import MIB, CountedKind, Counts
-from rashomon.harness.history.sql_levels import SQL_LEVELS
-from rashomon.harness.text import capitalize, counted
 
 RECENT_SECONDS = 0.5
 """After a longer time without writes, a store that saves them only periodically may have nothing left to lose."""

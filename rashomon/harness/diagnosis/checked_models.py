@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from rashomon.harness.checkers.isolation.models import NAME as ISOLATION
-from rashomon.harness.checkers.isolation.sql_runs import PARTS
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.checking.checkers.isolation.models import NAME as ISOLATION
+from rashomon.checking.checkers.isolation.sql_runs import PARTS
+from rashomon.checking.checkers.result import CheckResult
 
 EVENTUALLY_CONSISTENT = "eventually consistent"
 _MODEL_BY_CHECKER = {

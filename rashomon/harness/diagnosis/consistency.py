@@ -17,9 +17,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, asdict, dataclass, field, replace
 from typing import Any, Literal, NamedTuple
 
-from rashomon.faults.targets import LEADER
-from rashomon.harness.checkers.diagnosis import AcceptedDamage
-from rashomon.harness.checkers.guarantees import (
+from rashomon.checking.checkers.diagnosis import AcceptedDamage
+from rashomon.checking.checkers.guarantees import (
     DELIVERED_ONCE,
     INVARIANTS_HOLD,
     ORDER_KEPT,
@@ -27,16 +26,17 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
-from rashomon.harness.checkers.result import Verdict
+from rashomon.checking.checkers.result import Verdict
+from rashomon.checking.history.counts import Counts
+from rashomon.common.text import join_names
+from rashomon.faults.targets import LEADER
 from rashomon.harness.diagnosis.acceptance.entries import add_up, count_accepted
 from rashomon.harness.diagnosis.answer import ValidRuns, write_answer
 from rashomon.harness.diagnosis.cell_evidence import count_passed, gaps_of
 from rashomon.harness.diagnosis.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, in_order
 from rashomon.harness.diagnosis.held_rules import NOT_HIDDEN, RULE_BY_NAME, RULES
-from rashomon.harness.history.counts import Counts
 from rashomon.harness.outcome import ExecutedRun, Tally
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
-from rashomon.harness.text import join_names
 
 CellState = Literal["violated", "missing", "accepted", "silent", "measured", "held", "unknown", "not tested"]
 MAX_ADVICE = 3

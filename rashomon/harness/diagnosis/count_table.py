@@ -6,14 +6,14 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.run.client_observations import possible_leaders
-from rashomon.harness.checkers.run.downtime import merge
+from rashomon.checking.checkers.run.client_observations import possible_leaders
+from rashomon.checking.checkers.run.downtime import merge
+from rashomon.checking.history.counts import FaultRow, RunCounts, Successes
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.diagnosis.activity import Activity
 from rashomon.harness.diagnosis.fault_kinds import kind_of_injection, stops_all
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.counts import FaultRow, RunCounts, Successes
-from rashomon.harness.history.faults import RecordedInjection
 
 
 def count_run(

@@ -11,12 +11,12 @@ from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, KeptFiles
-from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.checking.checkers.result import CheckResult, CrashEvidence, Finding, KeptFiles
+from rashomon.checking.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.common.text import list_first
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.diagnosis.fault_kinds import faults_behind
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.text import list_first
 from rashomon.secrets.redact import redact
 
 _DIRECTORY = "crashes"

@@ -11,11 +11,17 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 
+from rashomon.checking.checkers.run.client_observations import possible_leaders
+from rashomon.checking.checkers.run.fault_evidence import untracked_files
+from rashomon.checking.history import counts
+from rashomon.checking.history.counts import Counts, RunCounts
+from rashomon.checking.history.events import RECOVERED, recorded_by_harness
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import list_first
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.restarts import clean_exit_codes
 from rashomon.faults.targets import LEADER
-from rashomon.harness.checkers.run.client_observations import possible_leaders
-from rashomon.harness.checkers.run.fault_evidence import untracked_files
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.activity import Activity, Change
 from rashomon.harness.diagnosis.cell_evidence import RECENT_SECONDS
@@ -31,15 +37,9 @@ from rashomon.harness.diagnosis.fault_kinds import (
 )
 from rashomon.harness.diagnosis.fault_timeline import cut_off_peers
 from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history import counts
-from rashomon.harness.history.counts import Counts, RunCounts
-from rashomon.harness.history.events import RECOVERED, recorded_by_harness
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.routers import has_routers, members_behind_routers
 from rashomon.harness.systems.system import WEAK_MODELS, System
-from rashomon.harness.text import list_first
 
 _MAX_LISTED = 3
 

@@ -11,13 +11,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY, UNACKNOWLEDGED_WRITE_LOST
-from rashomon.harness.checkers.guarantees import LOSSES, MISSING_DELETE, MISSING_WRITE
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
-from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
-from rashomon.harness.checkers.run.liveness import CRASHED
-from rashomon.harness.history.formats.jepsen import is_transaction
-from rashomon.harness.history.functions import DELETE, OVERWRITES, READING, WRITES
+from rashomon.checking.checkers.anomalies import RESURRECTED_KEY, UNACKNOWLEDGED_WRITE_LOST
+from rashomon.checking.checkers.guarantees import LOSSES, MISSING_DELETE, MISSING_WRITE
+from rashomon.checking.checkers.result import CheckResult, Finding, Omission, ReplicaExit
+from rashomon.checking.checkers.run.conditions import REPLICA_BEHIND
+from rashomon.checking.checkers.run.liveness import CRASHED
+from rashomon.checking.history.formats.jepsen import is_transaction
+from rashomon.checking.history.functions import DELETE, OVERWRITES, READING, WRITES
 
 MAY_MISS_A_CHANGE = frozenset(
     {

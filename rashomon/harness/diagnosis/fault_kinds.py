@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from rashomon.checking.history.faults import AFTEREFFECT_NS, RecordedInjection
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults.traits import NETWORK_CATEGORIES
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 
 NO_FAULT: Final = "no fault"

@@ -8,13 +8,13 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Any
 
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP
+from rashomon.checking.history.events import FINAL_READS, HARNESS, Event, non_client_events
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operations import grouped
+from rashomon.checking.history.values import as_integer, plain_text
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults.cluster import CLIENT
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import FINAL_READS, HARNESS, Event, non_client_events
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operations import grouped
-from rashomon.harness.history.values import as_integer, plain_text
 
 _MAX_STATUS_AGE_NS = 2_500_000_000
 """A sampled replica status is assumed to hold until the next sample, but for at most this many nanoseconds."""

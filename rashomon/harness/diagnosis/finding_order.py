@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
-from rashomon.harness.checkers.result import distinct_findings
-from rashomon.harness.checkers.text.finding_lines import is_invariant
+from rashomon.checking.checkers.guarantees import LOSSES, guarantee_of, severity_rank
+from rashomon.checking.checkers.result import distinct_findings
+from rashomon.checking.checkers.text.finding_lines import is_invariant
 from rashomon.harness.run_result import RunResult
 
 

@@ -15,10 +15,9 @@ from functools import cached_property
 from itertools import chain
 from typing import Literal, NamedTuple, TypeVar
 
-from rashomon.harness.campaign.checks import check_options, checker_names
-from rashomon.harness.checkers.checker import Checker, run_checker
-from rashomon.harness.checkers.diagnosis import Diagnosis
-from rashomon.harness.checkers.guarantees import (
+from rashomon.checking.checkers.checker import Checker, run_checker
+from rashomon.checking.checkers.diagnosis import Diagnosis
+from rashomon.checking.checkers.guarantees import (
     ASSERTIONS_HOLD,
     DELETES_KEPT,
     DELIVERED_ONCE,
@@ -34,19 +33,19 @@ from rashomon.harness.checkers.guarantees import (
     guarantee_of,
     severity_rank,
 )
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.models.queue.at_least_once import AtLeastOnce
-from rashomon.harness.checkers.models.traits import traits_of
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.assertions import Assertions
-from rashomon.harness.checkers.run.client_errors import HABITS, ClientErrors
-from rashomon.harness.checkers.run.client_observations import (
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.models.queue.at_least_once import AtLeastOnce
+from rashomon.checking.checkers.models.traits import traits_of
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.assertions import Assertions
+from rashomon.checking.checkers.run.client_errors import HABITS, ClientErrors
+from rashomon.checking.checkers.run.client_observations import (
     CONTACTED_REPLICAS,
     FOUND_APART,
     REPEATED_READS,
     SHARED_STATE,
 )
-from rashomon.harness.checkers.run.conditions import (
+from rashomon.checking.checkers.run.conditions import (
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
     WORKS_AGAIN,
@@ -54,16 +53,21 @@ from rashomon.harness.checkers.run.conditions import (
     causes_first,
     recorded_conditions,
 )
-from rashomon.harness.checkers.run.fault_evidence import PARTLY_TESTED, UNTRACKED_FILES
-from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
-from rashomon.harness.checkers.run.invariants import ReportedViolations
-from rashomon.harness.checkers.run.liveness import Liveness
-from rashomon.harness.checkers.run.missing_updates import find_missing_updates
-from rashomon.harness.checkers.run.operation_evidence import has_declarations
-from rashomon.harness.checkers.run.replica_gap import ReplicaGap
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.staleness import Staleness
-from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.checking.checkers.run.fault_evidence import PARTLY_TESTED, UNTRACKED_FILES
+from rashomon.checking.checkers.run.final_reads import STOPPED_WAITING
+from rashomon.checking.checkers.run.invariants import ReportedViolations
+from rashomon.checking.checkers.run.liveness import Liveness
+from rashomon.checking.checkers.run.missing_updates import find_missing_updates
+from rashomon.checking.checkers.run.operation_evidence import has_declarations
+from rashomon.checking.checkers.run.replica_gap import ReplicaGap
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.staleness import Staleness
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.events import BadHistory, Event
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.functions import DELETE
+from rashomon.common.text import join_names, shorten
+from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.acceptance.entries import needed_by_all
 from rashomon.harness.diagnosis.activity import ActivityReader
@@ -75,15 +79,11 @@ from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, kind
 from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose, shows_damage
-from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.functions import DELETE
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.routers import members_behind_routers, routers_of
 from rashomon.harness.systems.system import WEAK_MODELS
-from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 

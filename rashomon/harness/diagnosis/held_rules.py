@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.checking.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.checking.history import counts
 from rashomon.harness.diagnosis.fault_kinds import NETWORK, PAUSE, POWER_LOSS
-from rashomon.harness.history import counts
 from rashomon.harness.run_result import RunGuarantees
 
 _KEPT = (WRITES_KEPT, DELETES_KEPT)

@@ -17,9 +17,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.values import as_integer
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.values import as_integer
 from rashomon.harness.systems.log_text import line_pattern, readable
 
 MAX_LINES = 400

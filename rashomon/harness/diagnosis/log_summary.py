@@ -15,9 +15,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.values import plain_text
 from rashomon.harness.diagnosis.log_lines import MAX_LOG_BYTES, LogLine, logs_with_times, timed_lines
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.values import plain_text
 from rashomon.harness.run_result import LogWarning
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.log_text import line_pattern, readable

@@ -8,13 +8,17 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
+from rashomon.checking.checkers.diagnosis import Diagnosis, FindingCause
+from rashomon.checking.checkers.guarantees import LOSSES, MISSING_WRITE, READS_CURRENT, WRITES_KEPT, guarantee_of
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.conditions import WAITED_FOR_DATA
+from rashomon.checking.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import AFTEREFFECT_NS, RecordedInjection
+from rashomon.checking.history.functions import READS
+from rashomon.checking.history.operations import HistoryOperation, indexed, pair_events, successes_of
 from rashomon.harness.campaign.expectation import anomaly_name
-from rashomon.harness.checkers.diagnosis import Diagnosis, FindingCause
-from rashomon.harness.checkers.guarantees import LOSSES, MISSING_WRITE, READS_CURRENT, WRITES_KEPT, guarantee_of
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
-from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.causes import TimedProof, find_cause, is_lasting
 from rashomon.harness.diagnosis.explanation.path_cause import (
     ELECTION,
@@ -36,10 +40,6 @@ from rashomon.harness.diagnosis.fault_kinds import (
 )
 from rashomon.harness.diagnosis.fault_timeline import cutting_off
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
-from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events, successes_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import error_signature, quoted_error
 from rashomon.harness.workloads import WORKLOADS

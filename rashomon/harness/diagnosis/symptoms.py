@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.diagnosis import Diagnosis
-from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.checking.checkers.diagnosis import Diagnosis
+from rashomon.checking.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.checking.history.scenes import SCENE_CAUSE
 from rashomon.harness.diagnosis.explanation.path_cause import PLACE_MARK
 from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
-from rashomon.harness.history.scenes import SCENE_CAUSE
 from rashomon.harness.run_result import Damage
 from rashomon.harness.spec.accept import Symptom
 

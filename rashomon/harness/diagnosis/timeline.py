@@ -5,6 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
+from rashomon.checking.history.events import Event, last_time
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.functions import UPDATES
+from rashomon.checking.history.operations import HistoryOperation
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import join_names
 from rashomon.faults.promotion import PROMOTED
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import Stop
@@ -16,12 +22,6 @@ from rashomon.harness.diagnosis.fault_timeline import (
     read_roles,
     replica_order,
 )
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import Event, last_time
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.functions import UPDATES
-from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.text import join_names
 
 _SAMPLING_NS = 600_000_000
 """How long a new role can remain unnoticed."""

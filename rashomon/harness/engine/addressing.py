@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from rashomon.harness.history.events import RESOURCE, Event
+from rashomon.checking.history.events import RESOURCE, Event
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 

@@ -23,16 +23,16 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from rashomon.checking.checkers.result import Verdict
+from rashomon.checking.checkers.run.assertions import assertion_event
+from rashomon.common.text import shorten
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult, ScriptRunner
-from rashomon.harness.checkers.result import Verdict
-from rashomon.harness.checkers.run.assertions import assertion_event
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.systems.assertion import Assertion, ServiceCommand
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Environment
-from rashomon.harness.text import shorten
 from rashomon.harness.workloads.client_process import Task, Wait
 from rashomon.secrets.redact import redact
 

@@ -10,10 +10,10 @@ import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from rashomon.checking.history.ballast import VALUES_PER_MIB, BallastEnd, BallastRecord, vanished_keys
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.common.text import shorten
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
-from rashomon.harness.history.ballast import VALUES_PER_MIB, BallastEnd, BallastRecord, vanished_keys
-from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.text import shorten
 from rashomon.harness.workloads.ballast_writer import MAX_WRITERS, BallastWriter, with_ballast_values
 
 _SECONDS = 30.0

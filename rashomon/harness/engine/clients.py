@@ -7,11 +7,11 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TypeVar
 
+from rashomon.checking.history.events import Event
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import TaskRuntime, Tasks
 from rashomon.harness.engine.scenario import scenario_clients
-from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import (
     ClientContext,

@@ -24,6 +24,10 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from typing import Any
 
+from rashomon.checking.history.events import HistoryWriter
+from rashomon.common.errors import EXIT_RUN_FAILED, RashomonError
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.files import short_socket_path, write_atomically
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.clusters.detached.controlled import ControlledCluster, start_controlled
@@ -36,10 +40,6 @@ from rashomon.harness.clusters.detached.controller_client import (
     write_message,
 )
 from rashomon.harness.engine.live_cluster import InjectedFault, LiveCluster
-from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.files import short_socket_path, write_atomically
-from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.sources import short_name
 from rashomon.harness.systems.by_name import make_system
 

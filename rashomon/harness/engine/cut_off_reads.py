@@ -8,8 +8,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Collection, Mapping, Sequence
 
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.replica_activity import AimedRead, ReplicaActivity
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from rashomon.checking.history.request_steps import Exchange
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.faults.services import SERVICE_PREFIX, ServiceMap
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.history.request_steps import Exchange
 
 
 def by_service(services: ServiceMap, seen: Iterable[SeenExchange]) -> list[Exchange]:

@@ -27,11 +27,11 @@ from collections.abc import Callable, Collection
 from itertools import pairwise
 from typing import Any
 
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.monitor import Leaders
 from rashomon.harness.engine.nemesis import NOTICE_SECONDS
 from rashomon.harness.engine.phases import Phases
-from rashomon.harness.fault_catalog import fault_traits
 
 SETTLING_SECONDS = 15
 EPISODE_PAUSE_SECONDS = 10

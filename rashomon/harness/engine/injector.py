@@ -11,6 +11,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from rashomon.checking.history.events import NEMESIS
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.tracers import tracers_by_index
+from rashomon.common.crash_points import HeldCall
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults import timing
 from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
 from rashomon.faults.context import STOPPED_STATES, FaultContext
@@ -19,12 +24,7 @@ from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.real_disks import EVENT_FIELDS
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.supervisor import Supervisor
-from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import NEMESIS
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.tracers import tracers_by_index
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
 REPEAT_SECONDS = 0.3

@@ -15,13 +15,13 @@ from dataclasses import dataclass, replace
 from queue import Empty, SimpleQueue
 from typing import Any, TypeVar
 
+from rashomon.common.errors import RunFailed
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.live_cluster import FaultFailed, LiveCluster
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.runtime import Tasks
-from rashomon.harness.errors import RunFailed
 from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientProcess
 from rashomon.harness.workloads.manual_client import (

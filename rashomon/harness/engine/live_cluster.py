@@ -22,6 +22,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn, Self
 
+from rashomon.common.errors import BadInput, RunFailed
+from rashomon.common.fault_catalog import ignored_options, make_fault, with_implied_options
+from rashomon.common.text import no_effect
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.fault import Evidence, Fault, RunContext
 from rashomon.faults.membership import restore_members
@@ -39,10 +42,7 @@ from rashomon.harness.engine.injector import FaultAttempt, Injector, StepResult
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.engine.runtime import History, drive
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.fault_catalog import ignored_options, make_fault, with_implied_options
 from rashomon.harness.systems.abilities import missing_for_upgrade, problem_of_upgrade
-from rashomon.harness.text import no_effect
 from rashomon.harness.workloads.client_process import Task
 from rashomon.node.registry import UnknownName
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.run.downtime import Span
-from rashomon.harness.checkers.run.machine_delays import delays_event
+from rashomon.checking.checkers.run.downtime import Span
+from rashomon.checking.checkers.run.machine_delays import delays_event
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.workloads.client_process import Task, Wait

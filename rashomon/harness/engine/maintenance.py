@@ -15,13 +15,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from rashomon.checking.history.events import HARNESS
+from rashomon.common.errors import BadInput, announce
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.randomness import rng_for
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.services import services_of
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
-from rashomon.harness.errors import BadInput, announce
-from rashomon.harness.history.events import HARNESS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.external import ExternalSystem

@@ -34,16 +34,16 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any, Protocol
 
+from rashomon.checking.checkers.run.liveness import DIED, observation
+from rashomon.checking.history.events import harness_event
+from rashomon.checking.history.faults import EXITED
 from rashomon.faults.cluster import CLIENT, Cluster, ClusterError, Link, Ping
 from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.targets import latest_members
-from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.clusters.promotions import Promotions
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.history.events import harness_event
-from rashomon.harness.history.faults import EXITED
 from rashomon.harness.systems.death import Death
 from rashomon.harness.workloads.client_process import Task, Wait
 

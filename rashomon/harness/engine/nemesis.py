@@ -24,6 +24,8 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from rashomon.checking.history.faults import AFTEREFFECT_NS, RecordedInjection
+from rashomon.common.fault_catalog import fault_problem, make_fault, recorded_fault_traits
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.fault import Fault, Injection, RunContext
 from rashomon.faults.lock_holders import LockHolders
@@ -31,8 +33,6 @@ from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, ma
 from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListener, Injector
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
-from rashomon.harness.fault_catalog import fault_problem, make_fault, recorded_fault_traits
-from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.spec.run import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Task, Wait
 

@@ -6,10 +6,10 @@ time at the start of the schedule, so only a slow system or an entry of `accept`
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.run.error_counts import count_errors
+from rashomon.checking.checkers.run.error_counts import count_errors
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import OperationKind

@@ -6,10 +6,10 @@ import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from rashomon.checking.history.events import Event
 from rashomon.harness.engine.monitor import Leaders, RunCluster
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, TaskRuntime
-from rashomon.harness.history.events import Event
 from rashomon.harness.workloads.client_process import Task
 
 

@@ -23,10 +23,12 @@ from contextlib import ExitStack
 from functools import partial
 from typing import ClassVar, Protocol
 
+from rashomon.checking.checkers.run.liveness import PROGRESS, SILENT, observation
+from rashomon.checking.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
+from rashomon.checking.history.events import FINAL_READS, WORK_OVER
+from rashomon.common.errors import NOTICES, BadInput, RunFailed
 from rashomon.faults.fault import RunContext
 from rashomon.faults.services import services_of
-from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, observation
-from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.addressing import recorder_of_clients
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.cut_off_reads import CutOffReads, aims_reads
@@ -41,8 +43,6 @@ from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
 from rashomon.harness.engine.recovery.stall import confirm_stall, describe_stall, stopped_replicas
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.errors import NOTICES, BadInput, RunFailed
-from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.system import WEAK_MODELS, System

@@ -14,17 +14,17 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 
+from rashomon.checking.history.point_coverage import PointCoverage
+from rashomon.common.crash_points import ANY, HeldCall, PassedPoint, is_selected
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import services_of
 from rashomon.harness.clusters.disks.points import WatchedPoints
-from rashomon.harness.crash_points import ANY, HeldCall, PassedPoint, is_selected
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.watched_triggers import TriggeredStream, WatchedCluster, most_similar
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.spec.run import FaultStream, RunSpec
 from rashomon.harness.systems.interception import watched_for_points
 from rashomon.harness.workloads.client_process import Task, Wait

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
+from rashomon.checking.history.operations import grouped
 from rashomon.faults.cluster import Link
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.history.operations import grouped
 
 _MIN_SPAN_SECONDS = 0.45
 """A statement is a poll if it is sent again after this time. Work that is left from the startup comes once, or in a burst."""

@@ -7,11 +7,11 @@ from contextlib import closing
 from itertools import starmap
 from typing import Any
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.tracers import tracers_in
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.workloads.workload import Workload, operation_of, read_of, written_keys
 

@@ -18,8 +18,10 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 
+from rashomon.checking.checkers.run.fault_evidence import never_triggered
+from rashomon.checking.history.flow_trials import HoldPoint
+from rashomon.checking.history.request_steps import Exchange, TriedStep, describe_step, describe_target, watched_request
 from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.clients import Clients
@@ -28,8 +30,6 @@ from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.script_steps import failing_assertions
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.history.flow_trials import HoldPoint
-from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, describe_target, watched_request
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
 from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait, never_retry
 from rashomon.node.machine import Operation

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import takewhile
 
-from rashomon.harness.checkers.run.conditions import FIX_EXERCISED, condition_event
+from rashomon.checking.checkers.run.conditions import FIX_EXERCISED, condition_event
+from rashomon.checking.history.events import WORK_OVER, Event
+from rashomon.checking.history.faults import fault_step_times
 from rashomon.harness.engine.addressing import addressed_replica
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
-from rashomon.harness.history.events import WORK_OVER, Event
-from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.workloads.client_process import OperationKind
 from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of
 

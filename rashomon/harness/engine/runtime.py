@@ -22,7 +22,7 @@ from collections.abc import Callable, Sequence
 from contextvars import copy_context
 from typing import Protocol
 
-from rashomon.harness.history.events import Event
+from rashomon.checking.history.events import Event
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.workloads.client_process import Returned, Send, Task, Wait
 
@@ -58,7 +58,7 @@ class Tasks(ABC):
 
 
 class History(Protocol):
-    """The interface of a run's history. It is implemented by `rashomon.harness.history.events.HistoryWriter` and by
+    """The interface of a run's history. It is implemented by `rashomon.checking.history.events.HistoryWriter` and by
     in-memory histories.
     """
 

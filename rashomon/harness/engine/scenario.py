@@ -12,9 +12,9 @@ import math
 from collections.abc import Sequence
 from functools import partial
 
+from rashomon.checking.history.operations import grouped
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait

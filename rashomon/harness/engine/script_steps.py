@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 
+from rashomon.checking.checkers.run.liveness import SCRIPT_FAILED, UNREAD, observation
+from rashomon.checking.history.faults import find_injections
+from rashomon.common.errors import RunFailed
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.services import services_of
-from rashomon.harness.checkers.run.liveness import SCRIPT_FAILED, UNREAD, observation
 from rashomon.harness.engine.assertions import check_assertions, fails_now
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.engine.runtime import Tasks, Tick
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.systems.assertion import Assertion, place_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task, Wait

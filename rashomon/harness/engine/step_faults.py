@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Literal
 
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import CLIENT
-from rashomon.harness.fault_catalog import fault_traits
 
 
 def steps_at_message(

@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from rashomon.checking.history.request_steps import Exchange, describe_step
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import Link
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection
@@ -17,8 +19,6 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch, SeenExchange
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.nemesis import Nemesis
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.request_steps import Exchange, describe_step
 from rashomon.harness.spec.run import FaultChoice
 from rashomon.harness.workloads.client_process import Task
 

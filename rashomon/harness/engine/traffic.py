@@ -7,13 +7,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+from rashomon.checking.history.flow_trials import ActionResponse, HoldPoint, TrialMessage
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.faults.services import services_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import Hold, SeenExchange
 from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.polls import IdleMessage, MessageKind, group_idle_messages
-from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, TrialMessage
 
 POLL_SECONDS = 0.003
 _IDLE_SECONDS = 1.1

@@ -17,22 +17,22 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import PurePath
 from typing import Any, Protocol, cast
 
+from rashomon.checking.checkers.run.fault_evidence import never_triggered
+from rashomon.common.fault_catalog import fault_traits
+from rashomon.common.text import counted
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
 from rashomon.faults.services import targets_of
 from rashomon.faults.targets import Status, names_role, targets_in
-from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.monitor import RunCluster
 from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.log_text import line_pattern, readable
-from rashomon.harness.text import counted
 from rashomon.harness.workloads.client_process import Task, Wait
 from rashomon.secrets.redact import redact
 

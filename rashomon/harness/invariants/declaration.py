@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 
-from rashomon.harness.errors import RashomonError
+from rashomon.common.errors import RashomonError
 from rashomon.harness.invariants.invariants import Invariants
 from rashomon.node.protocol import Protocol
 from rashomon.node.registry import Registry, UnknownName

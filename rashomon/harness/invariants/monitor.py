@@ -19,7 +19,7 @@ from functools import partial, wraps
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.models.model import Model
+from rashomon.checking.checkers.models.model import Model
 from rashomon.harness.invariants.declaration import InvariantsBug, invariants_of
 from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks, RequestId
 from rashomon.harness.invariants.observations import InvariantChecker

@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.text import capitalize, shorten
+from rashomon.common.text import capitalize, shorten
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Operation
 from rashomon.node.observations import (

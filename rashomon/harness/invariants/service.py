@@ -11,10 +11,10 @@ import json
 import zlib
 from typing import Any
 
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.checkers.models.user_model import guard_model
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.models.model import Model, State
+from rashomon.checking.checkers.models.user_model import guard_model
+from rashomon.checking.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machine import Operation
 

@@ -23,7 +23,7 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from rashomon.harness.files import write_atomically
+from rashomon.common.files import write_atomically
 from rashomon.harness.report.index import index_page
 from rashomon.harness.report.junit import case_of_run, write_junit_file
 from rashomon.harness.report.page import report_page

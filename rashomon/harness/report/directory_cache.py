@@ -19,9 +19,9 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from pydantic import TypeAdapter
 
-from rashomon.harness.files import PACKAGE_DIRECTORY, write_atomically
+from rashomon.common.files import PACKAGE_DIRECTORY, write_atomically
 
-_READERS = ("harness/*.py", "harness/report/*.py", "harness/diagnosis/consistency.py", "home/*.py")
+_READERS = ("common/*.py", "harness/*.py", "harness/report/*.py", "harness/diagnosis/consistency.py", "home/*.py")
 _SETTLE_SECONDS = 2.0
 """A directory that changed this recently is read again by the next scan, because file times can be this coarse."""
 

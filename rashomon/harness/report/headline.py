@@ -13,17 +13,18 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any
 
-from rashomon.harness.checkers.guarantees import LOSSES
-from rashomon.harness.checkers.run.conditions import Conditions
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.text.finding_lines import is_invariant
-from rashomon.harness.checkers.text.other_keys import OTHER_KEY
+from rashomon.checking.checkers.guarantees import LOSSES
+from rashomon.checking.checkers.run.conditions import Conditions
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.text.finding_lines import is_invariant
+from rashomon.checking.checkers.text.other_keys import OTHER_KEY
+from rashomon.checking.history.events import last_time
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.flow_trials import FLOWS
+from rashomon.common.text import capitalize
 from rashomon.harness.diagnosis.answer import describe_symptom
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.events import last_time
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
@@ -31,7 +32,6 @@ from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_sentences
 from rashomon.harness.report.trace_file import stored_before_reply
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.text import capitalize
 
 _MAX_FINDINGS = 50
 """The maximum number of findings that a report shows. The report also states the total number."""

@@ -15,9 +15,9 @@ from urllib.parse import quote
 import msgspec
 from pydantic import Base64Bytes
 
+from rashomon.common.files import is_locked
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, tables_of_runs
-from rashomon.harness.files import is_locked
 from rashomon.harness.report.directory_cache import CachedEntry, DirectoryCache, find_directories
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN, is_run_directory

@@ -15,10 +15,10 @@ from pathlib import Path
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
-from rashomon.harness.checkers.result import distinct_findings
-from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.files import locked, write_atomically
+from rashomon.checking.checkers.result import distinct_findings
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.common.files import locked, write_atomically
 from rashomon.harness.outcome import Tally
 from rashomon.harness.report.job_summary import SummarySection
 from rashomon.harness.report.summary import flow_notes, for_display, limits_sentence, seed_text, silent_sentence

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.models.eventual_set.model import EventualSetChecker
-from rashomon.harness.checkers.models.eventual_set.stability import Stability
-from rashomon.harness.history.message_counts import MessageCounts, MessagesPerOperation
+from rashomon.checking.checkers.models.eventual_set.model import EventualSetChecker
+from rashomon.checking.checkers.models.eventual_set.stability import Stability
+from rashomon.checking.history.message_counts import MessageCounts, MessagesPerOperation
 from rashomon.harness.run_result import RunResult
 
 _HIGH_QUANTILES = {0.95: "p95", 0.99: "p99", 1.0: "max"}

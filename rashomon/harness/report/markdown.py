@@ -6,7 +6,7 @@ import re
 import string
 from collections.abc import Iterable, Sequence
 
-from rashomon.harness.history.values import visible
+from rashomon.common.text import visible
 
 # Text that neither Markdown nor GitHub interprets. A colon inside a word could start an emoji or be part of a URL.
 _PLAIN = re.compile(r"""(?!.*www\.)(?:[^\W_]|[ ,.;()='"%/+-]|:(?= ))*""", re.IGNORECASE)

@@ -1,6 +1,6 @@
 """Reads the operations of a history for display. Unlike the checkers' reader, it accepts malformed histories.
 
-The checkers use the stricter `rashomon.harness.history.operations`.
+The checkers use the stricter `rashomon.checking.history.operations`.
 
 This module also abbreviates a long list in a finding's proof to the elements that matter.
 
@@ -19,11 +19,11 @@ from typing import Any
 
 import msgspec
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
-from rashomon.harness.history.flow_trials import TRIAL, Schedule, TrialResult
-from rashomon.harness.history.formats.jepsen import RETURNING
-from rashomon.harness.history.operations import PROCESS_TYPES, TRANSACTION, TXN
-from rashomon.harness.history.values import as_list, show_steps
+from rashomon.checking.history.events import HARNESS, NEMESIS, Event
+from rashomon.checking.history.flow_trials import TRIAL, Schedule, TrialResult
+from rashomon.checking.history.formats.jepsen import RETURNING
+from rashomon.checking.history.operations import PROCESS_TYPES, TRANSACTION, TXN
+from rashomon.checking.history.values import as_list, show_steps
 from rashomon.harness.report.text import as_integer, plain_text, value_text
 
 OUTCOMES = ("ok", "fail", "info")
@@ -129,7 +129,7 @@ def pair_leniently(events: Iterable[Event]) -> Iterator[tuple[Event, Event]]:
 
 
 def operation_of_finding(operation: dict[str, Any], proof: Sequence[dict[str, Any]]) -> DisplayedOperation:
-    """Convert an operation of a finding whose operations are `proof` (see `rashomon.harness.checkers.result.Finding`)."""
+    """Convert an operation of a finding whose operations are `proof` (see `rashomon.checking.checkers.result.Finding`)."""
     invoked, completed = ({**operation, "time": operation.get(name)} for name in ("call", "return"))
     displayed = display_operation(invoked, completed)
     result = displayed.result and (abbreviate_result(operation, proof) or displayed.result)

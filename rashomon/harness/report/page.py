@@ -12,13 +12,17 @@ from typing import Any, NamedTuple, Protocol
 
 from pydantic_core import PydanticUndefined, to_jsonable_python
 
-from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.text.client_advice import (
+from rashomon.checking.checkers.run.client_errors import ClientErrors
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.text.client_advice import (
     may_come_from_resending,
     question_of_client,
 )
-from rashomon.harness.checkers.text.finding_lines import is_same_sentence
+from rashomon.checking.checkers.text.finding_lines import is_same_sentence
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.flow_trials import FLOWS
+from rashomon.checking.history.operations import OperationCounts
+from rashomon.common.text import capitalize
 from rashomon.harness.diagnosis.fault_timeline import read_notes, replica_order
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.diagnosis.log_lines import LogLine, LogLines, read_log_lines
@@ -26,9 +30,6 @@ from rashomon.harness.extensions import (
     FLOWS_EXTENSION,
     load_part,
 )
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.flow_trials import FLOWS
-from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings, why_lost
 from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.maelstrom_figures import KeyFigure, maelstrom_figures
@@ -70,7 +71,6 @@ from rashomon.harness.sources import is_description_path
 from rashomon.harness.spec.run import Named
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import advice_for
-from rashomon.harness.text import capitalize
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry

@@ -19,10 +19,10 @@ from typing import Any
 
 from markupsafe import Markup
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.diagnosis.fault_timeline import Note, RoleInterval, final_reads_begin
 from rashomon.harness.diagnosis.log_lines import LogLine
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation, pair_leniently
 from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory

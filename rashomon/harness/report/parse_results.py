@@ -16,12 +16,12 @@ from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
+from rashomon.checking.checkers.result import CheckResult, Finding, Omission, Verdict, distinct_findings
+from rashomon.checking.checkers.run.error_counts import ErrorCount
+from rashomon.checking.history.values import as_list
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict, distinct_findings
-from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.earlier_formats import translate_results
-from rashomon.harness.history.values import as_list
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_number, value_text
 from rashomon.harness.run_result import CASE_FIELDS, RunResult
 from rashomon.harness.spec.run import Named

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 
-from rashomon.harness.checkers.result import MessageExplanation
+from rashomon.checking.checkers.result import MessageExplanation
 from rashomon.harness.diagnosis.log_lines import LogLine
 from rashomon.harness.report.text import plain_text
 from rashomon.harness.systems.log_text import line_pattern

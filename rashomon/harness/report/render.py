@@ -16,10 +16,10 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup, escape
 
-from rashomon.harness.checkers.text.finding_lines import is_same_sentence
-from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.checking.checkers.text.finding_lines import is_same_sentence
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.common.text import visible
 from rashomon.harness.diagnosis.consistency import open_advice
-from rashomon.harness.history.values import visible
 from rashomon.harness.report import text
 from rashomon.harness.report.operations import OUTCOME_NAMES
 

@@ -13,17 +13,17 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.history.events import Event, SavedHistory
+from rashomon.checking.history.faults import find_injections
+from rashomon.common.errors import BadInput
+from rashomon.common.files import read_end, reject_links
+from rashomon.common.yaml_document import Document
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import read_end, reject_links
-from rashomon.harness.history.events import Event, SavedHistory
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.text import as_dictionaries, as_dictionary
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import Document
 
 LOG_LINES = 200
 """A report contains this many lines from the end of each log."""

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
 
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.text.finding_lines import is_same_sentence
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.flow_trials import FLOWS
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.case_names import split_case
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.text.finding_lines import is_same_sentence
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.report.run_directory import read_results, read_spec
 from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import LogWarning, RunResult

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
-from rashomon.harness.history.values import as_integer as as_integer
-from rashomon.harness.history.values import as_list
-from rashomon.harness.history.values import as_number as as_number
-from rashomon.harness.history.values import plain_text as plain_text
-from rashomon.harness.history.values import shorten_with_length as shorten_with_length
-from rashomon.harness.history.values import value_text as value_text
+from rashomon.checking.history.values import as_integer as as_integer
+from rashomon.checking.history.values import as_list
+from rashomon.checking.history.values import as_number as as_number
+from rashomon.checking.history.values import plain_text as plain_text
+from rashomon.checking.history.values import shorten_with_length as shorten_with_length
+from rashomon.checking.history.values import value_text as value_text
 from rashomon.harness.sources import short_name
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.history.trace import DROPPED, MAX_STEPS, Step
+from rashomon.checking.history.trace import DROPPED, MAX_STEPS, Step
 from rashomon.harness.report.text import value_text
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS

@@ -19,7 +19,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
-from rashomon.harness.history.values import json_value
+from rashomon.checking.history.values import json_value
 
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 

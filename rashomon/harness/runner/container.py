@@ -22,15 +22,15 @@ from typing import Any
 
 from docker.types import Mount
 
+from rashomon.checking.history.values import as_list
+from rashomon.common.errors import BadInput
+from rashomon.common.files import exists_or_raise
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker.compose_project import is_users_path
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.placement import describe_unshared, open_engine
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import exists_or_raise
-from rashomon.harness.history.values import as_list
 from rashomon.harness.in_runner import FACTS, RunnerFacts, engine_path
 from rashomon.harness.runner import agent
 from rashomon.harness.runner.image import PYTHON, Say, ensure_image, run_docker

@@ -19,10 +19,10 @@ from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
 
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.records import waiting_lock
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.in_runner import INSTALL
 from rashomon.harness.systems.death import last_lines
 

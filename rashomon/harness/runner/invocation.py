@@ -11,8 +11,7 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Any, TypeVar, cast, get_type_hints
 
-from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.harness.errors import (
+from rashomon.common.errors import (
     BadInput,
     MissingAbility,
     OperationFailed,
@@ -20,6 +19,7 @@ from rashomon.harness.errors import (
     RunFailed,
     UnexpectedVerdict,
 )
+from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.runner.codec import Codec, MalformedData
 
 _EXPECTED_ERRORS = (

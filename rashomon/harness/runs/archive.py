@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from rashomon.harness.errors import RunFailed
+from rashomon.common.errors import RunFailed
 
 _ESCAPE_BY_FILE: Mapping[str, Callable[[str], str]] = {
     "results.json": lambda text: json.dumps(text, ensure_ascii=False)[1:-1],

@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.operations import count_operations
+from rashomon.common.errors import RashomonError
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.errors import RashomonError
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import count_operations
 from rashomon.harness.outcome import ExecutedRun, Tally, conclude, run_set_aside
 from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.report.junit import case_of_run

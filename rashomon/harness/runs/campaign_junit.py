@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Any
 from xml.etree.ElementTree import Element
 
+from rashomon.common.errors import BadInput, RashomonError
+from rashomon.common.yaml_document import MAX_FILE_BYTES, read_document
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.cases import MAX_CASES
-from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.report.job_summary import SUMMARY_FILE
 from rashomon.harness.report.junit import (
     JUNIT_FILE,
@@ -29,7 +30,6 @@ from rashomon.harness.report.junit import (
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.yaml_document import MAX_FILE_BYTES, read_document
 
 _log = logging.getLogger(__name__)
 

@@ -6,14 +6,13 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.checkers.text.finding_text import render_bars
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.checkers.text.finding_text import render_bars
+from rashomon.common.errors import UnexpectedVerdict
+from rashomon.common.text import counted, visible
 from rashomon.harness.diagnosis.finding_order import worst_first
-from rashomon.harness.errors import UnexpectedVerdict
-from rashomon.harness.history.values import visible
 from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.run_result import RunResult, describe_unexpected
-from rashomon.harness.text import counted
 
 _MAX_SHOWN_OPERATIONS = 12
 

@@ -6,9 +6,9 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
+from rashomon.common.files import write_atomically
 from rashomon.harness.campaign.checks import checkers_of_values
 from rashomon.harness.clusters.records import state_directory
-from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec.run import Named, RunSpec
 

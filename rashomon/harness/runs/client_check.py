@@ -19,14 +19,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
-from rashomon.harness.campaign.checks import checkers_of_values
-from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.campaign.extension_rules import workload_rules
-from rashomon.harness.campaign.load import Overrides, parse_campaign
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.run.conditions import STAYED_INSIDE
-from rashomon.harness.checkers.run.liveness import Liveness
-from rashomon.harness.errors import (
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.run.conditions import STAYED_INSIDE
+from rashomon.checking.checkers.run.liveness import Liveness
+from rashomon.checking.history.scenes import SCENE_SECONDS, SCENES
+from rashomon.common.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
     EXIT_INTERRUPTED,
@@ -36,7 +33,11 @@ from rashomon.harness.errors import (
     NOTICES,
     RashomonError,
 )
-from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
+from rashomon.common.yaml_document import read_document
+from rashomon.harness.campaign.checks import checkers_of_values
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.extension_rules import workload_rules
+from rashomon.harness.campaign.load import Overrides, parse_campaign
 from rashomon.harness.report import make_report
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients
@@ -56,7 +57,6 @@ from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import stated_options
-from rashomon.harness.yaml_document import read_document
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")
 _EMBEDDED_CAMPAIGN = _CAMPAIGN.with_name("client_check_embedded.yaml")

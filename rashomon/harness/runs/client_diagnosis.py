@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
+from rashomon.checking.checkers.run.client_errors import ClientErrors
+from rashomon.checking.checkers.run.client_observations import MISUNDERSTANDING
+from rashomon.checking.checkers.run.error_counts import ErrorCount
+from rashomon.checking.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
+from rashomon.checking.checkers.text.client_advice import question_of_client
+from rashomon.checking.history.functions import DELETE, READING
+from rashomon.checking.history.operation_errors import NO_ROLLBACK
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.common.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.client_observations import MISUNDERSTANDING
-from rashomon.harness.checkers.run.error_counts import ErrorCount
-from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
-from rashomon.harness.checkers.text.client_advice import question_of_client
-from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
-from rashomon.harness.history.functions import DELETE, READING
-from rashomon.harness.history.operation_errors import NO_ROLLBACK
-from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import advice_for

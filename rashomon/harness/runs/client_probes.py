@@ -19,10 +19,10 @@ from contextlib import closing
 from functools import partial
 from operator import ne
 
+from rashomon.checking.checkers.run.client_observations import contacted_replicas, found_apart, repeated_reads
+from rashomon.checking.history.events import Event
 from rashomon.faults.timing import read_until
-from rashomon.harness.checkers.run.client_observations import contacted_replicas, found_apart, repeated_reads
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.history.events import Event
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.node.machine import Operation

@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.files import is_code
+from rashomon.common.errors import RunFailed
+from rashomon.common.files import is_code
 from rashomon.harness.runs.known_commands import remember_command, remember_database, remember_scripts
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from rashomon.checking.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.common.text import join_names
 from rashomon.harness.campaign.defaults import functions_of
-from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
-from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.addressing import client_chooses_server
 from rashomon.harness.engine.monitor import leaders_among
@@ -20,7 +21,6 @@ from rashomon.harness.runs.real_part import RealRunPart
 from rashomon.harness.runs.service_probe import REPLICATION_SECONDS, ServiceProbe, serving_members
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.measured import stored_times
-from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
 
 _FIRST_VALUE = 4_712_001

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from rashomon.secrets.redact import redact
 
-_LOGGERS = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults", "rashomon.flows")]
+_LOGGERS = [logging.getLogger(f"rashomon.{package}") for package in ("api", "faults", "flows", "harness", "search")]
 _current_handler: ContextVar[logging.Handler | None] = ContextVar("current_handler", default=None)
 _handlers_lock = threading.Lock()
 

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from rashomon.common.database_url import is_database_url
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.database_url import is_database_url
-from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec.run import RunSpec
 
 

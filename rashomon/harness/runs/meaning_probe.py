@@ -16,10 +16,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.checking.history.response_forms import as_flow_yaml, merge_forms
+from rashomon.common.text import join_names
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.response_forms import as_flow_yaml, merge_forms
 from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS
 from rashomon.harness.runs.formation import probe_functions, replicas_of_clients
 from rashomon.harness.runs.read_back import read_back
@@ -30,7 +31,6 @@ from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
-from rashomon.harness.text import join_names
 from rashomon.node.protocol import Outcome
 
 _WRITES_PER_REPLICA = 2

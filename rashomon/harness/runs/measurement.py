@@ -11,6 +11,8 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.common.text import shorten
 from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.restarts import MAX_STOP_SECONDS, Shutdown
@@ -19,14 +21,12 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.engine.monitor import leaders_among
 from rashomon.harness.engine.runtime import ThreadRuntime, drive
-from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.runs.service_probe import REPLICATION_SECONDS, ServiceLevel, ServiceProbe, serving_members
 from rashomon.harness.systems.death import first_error_of, last_line
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.measured import FAILOVER_LIMIT_SECONDS, Measurable, Measured
 from rashomon.harness.systems.start_lines.lines import constant_words
 from rashomon.harness.systems.system import HARNESS, System
-from rashomon.harness.text import shorten
 from rashomon.harness.workloads.client_process import Task, Wait
 from rashomon.secrets.redact import redact
 

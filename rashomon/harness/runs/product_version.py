@@ -18,15 +18,15 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import is_code
+from rashomon.common.errors import BadInput
+from rashomon.common.files import is_code
+from rashomon.common.text import join_names, shorten
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Environment
-from rashomon.harness.text import join_names, shorten
 
 PRODUCT = "product"
 """The line that the description's `version` command has printed."""

@@ -16,13 +16,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.client_observations import shared_state
+from rashomon.checking.checkers.run.conditions import CALLS_WORKED, STAYED_INSIDE, condition_event
+from rashomon.checking.checkers.run.fault_evidence import bypassed_faults
+from rashomon.checking.checkers.run.liveness import STALL_IN_LOGS, observation
+from rashomon.checking.history.events import HistoryWriter
+from rashomon.common.errors import RashomonError, announce
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import targets_of
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.client_observations import shared_state
-from rashomon.harness.checkers.run.conditions import CALLS_WORKED, STAYED_INSIDE, condition_event
-from rashomon.harness.checkers.run.fault_evidence import bypassed_faults
-from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.failed_starts import program_logs
@@ -48,13 +51,10 @@ from rashomon.harness.engine.recent_writes import RecentWrites
 from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.engine.watched_triggers import triggered_streams
-from rashomon.harness.errors import RashomonError, announce
 from rashomon.harness.extensions import (
     load_part,
     workload_extension,
 )
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.runs.kept_data import save_data
 from rashomon.harness.runs.parts import parts_of
 from rashomon.harness.runs.product_version import product_versions

@@ -6,11 +6,11 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from rashomon.checking.history.events import HistoryWriter
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.engine.runtime import TaskRuntime
-from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.workloads.workload import Workload

@@ -7,22 +7,22 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import Checker, Limits
+from rashomon.checking.checkers.consistency import Consistency
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.client_errors import ClientErrors
+from rashomon.checking.checkers.run.conditions import Circumstances, Conditions, decide
+from rashomon.checking.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
+from rashomon.checking.history.events import BadHistory, Event, read_history
+from rashomon.checking.history.validate import validate
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options, make_checkers
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Checker, Limits
-from rashomon.harness.checkers.consistency import Consistency
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
-from rashomon.harness.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.facts import map_findings, with_facts
 from rashomon.harness.earlier_formats import translate_event
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import BadHistory, Event, read_history
-from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
 from rashomon.harness.runs.results import saved_statuses
 from rashomon.harness.spec.run import RunSpec

@@ -12,18 +12,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from rashomon.checking.checkers.guarantees import guarantee_of
+from rashomon.checking.checkers.result import Verdict
+from rashomon.common.yaml_document import read_document
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import REGRESSIONS, Overrides, load_campaign
 from rashomon.harness.campaign.recurrence import ATTEMPTS_PER_REPEAT, Recurrence, stored_recurrence
-from rashomon.harness.checkers.guarantees import guarantee_of
-from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.diagnosis.held_rules import explain_shortfall
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign import CampaignRunner, result_of
 from rashomon.harness.runs.campaign_junit import record_run
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.yaml_document import read_document
 
 
 @dataclass

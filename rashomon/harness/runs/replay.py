@@ -19,17 +19,9 @@ from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
-from rashomon.faults.schedule import PlannedInjection
-from rashomon.faults.targets import has_replaced_target, names_role, targets_in
-from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.campaign.validate import check_case
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.earlier_formats import ADDED_KEYS, predates_recovery_evidence, translate_spec
-from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import reject_links
-from rashomon.harness.history.ballast import is_ballast_key
-from rashomon.harness.history.events import (
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.history.ballast import is_ballast_key
+from rashomon.checking.history.events import (
     AIMED,
     FINAL_READS,
     HARNESS,
@@ -39,8 +31,18 @@ from rashomon.harness.history.events import (
     Event,
     read_history,
 )
-from rashomon.harness.history.faults import fault_step_times
-from rashomon.harness.history.values import plain_text
+from rashomon.checking.history.faults import fault_step_times
+from rashomon.checking.history.values import plain_text
+from rashomon.common.errors import BadInput
+from rashomon.common.files import reject_links
+from rashomon.common.text import counted, list_first
+from rashomon.common.yaml_document import explain, read_document
+from rashomon.faults.schedule import PlannedInjection
+from rashomon.faults.targets import has_replaced_target, names_role, targets_in
+from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.campaign.validate import check_case
+from rashomon.harness.earlier_formats import ADDED_KEYS, predates_recovery_evidence, translate_spec
+from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import HASHES
 from rashomon.harness.runs.known_commands import (
@@ -54,12 +56,10 @@ from rashomon.harness.runs.simulated_steps import Label, simulated_steps
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.harness.text import counted, list_first
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.keyed import has_same_values_everywhere
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import keys_of, operation_of
-from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
 

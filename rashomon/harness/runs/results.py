@@ -30,29 +30,16 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
-from rashomon.faults.traits import NETWORK_CATEGORIES
-from rashomon.harness.campaign.checks import check_options, checker_names
-from rashomon.harness.campaign.expectation import Expectation, anomalies_of
-from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
-from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.checkers.diagnosis import AcceptedDamage
-from rashomon.harness.checkers.result import CheckResult, distinct_findings
-from rashomon.harness.checkers.run.availability import Availability, measure
-from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
-from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
-from rashomon.harness.checkers.run.fault_evidence import describe_failed_healings
-from rashomon.harness.checkers.run.liveness import Liveness
-from rashomon.harness.checkers.run.operation_evidence import has_declarations
-from rashomon.harness.clusters.disks.restart_files import RestartArchive
-from rashomon.harness.clusters.recording import RecordedTraffic
-from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
-from rashomon.harness.diagnosis.count_table import count_during_faults
-from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
-from rashomon.harness.diagnosis.log_summary import new_warnings
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.files import write_atomically
-from rashomon.harness.history.events import (
+from rashomon.checking.checkers.checker import run_checker
+from rashomon.checking.checkers.diagnosis import AcceptedDamage
+from rashomon.checking.checkers.result import CheckResult, distinct_findings
+from rashomon.checking.checkers.run.availability import Availability, measure
+from rashomon.checking.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
+from rashomon.checking.checkers.run.error_counts import ErrorCount, count_errors
+from rashomon.checking.checkers.run.fault_evidence import describe_failed_healings
+from rashomon.checking.checkers.run.liveness import Liveness
+from rashomon.checking.checkers.run.operation_evidence import has_declarations
+from rashomon.checking.history.events import (
     FINAL_READS,
     HARNESS,
     NEMESIS,
@@ -61,15 +48,28 @@ from rashomon.harness.history.events import (
     SavedHistory,
     recorded_by_harness,
 )
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.message_counts import MessageCounts, message_counts
-from rashomon.harness.history.operations import OperationCounts, count_operations
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.message_counts import MessageCounts, message_counts
+from rashomon.checking.history.operations import OperationCounts, count_operations
+from rashomon.common.errors import RunFailed
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.files import write_atomically
+from rashomon.common.text import counted, list_first
+from rashomon.faults.traits import NETWORK_CATEGORIES
+from rashomon.harness.campaign.checks import check_options, checker_names
+from rashomon.harness.campaign.expectation import Expectation, anomalies_of
+from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
+from rashomon.harness.clusters.disks.restart_files import RestartArchive
+from rashomon.harness.clusters.recording import RecordedTraffic
+from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
+from rashomon.harness.diagnosis.count_table import count_during_faults
+from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
+from rashomon.harness.diagnosis.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunGuarantees, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance, has_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
-from rashomon.harness.text import counted, list_first
 
 _log = logging.getLogger(__name__)
 

@@ -34,11 +34,16 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from rashomon.checking.checkers.checker import Checker, CheckOptions
+from rashomon.checking.checkers.isolation.sql_runs import PARTS
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.history.events import Event, HistoryWriter
+from rashomon.checking.history.validate import validate
+from rashomon.common.errors import BadInput, RashomonError, RunFailed
+from rashomon.common.files import locked
+from rashomon.common.yaml_document import explain
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers
-from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.isolation.sql_runs import PARTS
-from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
@@ -49,10 +54,6 @@ from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
-from rashomon.harness.errors import BadInput, RashomonError, RunFailed
-from rashomon.harness.files import locked
-from rashomon.harness.history.events import Event, HistoryWriter
-from rashomon.harness.history.validate import validate
 from rashomon.harness.report.narration.details import narrate_proof
 from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
@@ -67,7 +68,6 @@ from rashomon.harness.systems.by_name import make_system, system_of
 from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
-from rashomon.harness.yaml_document import explain
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
 

@@ -10,12 +10,12 @@ import itertools
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from rashomon.checking.history.new_responses import PresumedOutcome
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.checking.history.operations import TRANSACTION
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.opening import is_permanent
 from rashomon.harness.engine.runtime import TaskRuntime
-from rashomon.harness.history.new_responses import PresumedOutcome
-from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS
 from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.harness.workloads.client_process import Send, Task, Wait

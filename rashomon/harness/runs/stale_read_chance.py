@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.engine.cut_off_reads import other_sides, separates_replicas
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads

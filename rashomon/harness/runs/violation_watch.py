@@ -8,16 +8,16 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
+from rashomon.checking.checkers.checker import Checker, CheckOptions, Limits, run_checker
+from rashomon.checking.checkers.guarantees import LOSSES
+from rashomon.checking.checkers.isolation.of_runs import Isolation
+from rashomon.checking.checkers.linearizable.checker import Linearizable
+from rashomon.checking.checkers.models.model import Model
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.client_errors import ClientErrors
+from rashomon.checking.history.events import Event, SavedHistory
 from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits, run_checker
-from rashomon.harness.checkers.guarantees import LOSSES
-from rashomon.harness.checkers.isolation.of_runs import Isolation
-from rashomon.harness.checkers.linearizable.checker import Linearizable
-from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.spec.run import RunSpec
 
 _PAUSE_SECONDS = 0.5

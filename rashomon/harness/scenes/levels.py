@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.checking.checkers.isolation.models import MODEL_OF
 from rashomon.harness.scenes.check import SERIALIZABLE, SNAPSHOT_ISOLATION
 from rashomon.harness.spec.run import RunSpec
 

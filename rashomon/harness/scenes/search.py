@@ -11,8 +11,9 @@ from itertools import groupby, pairwise
 from random import Random
 from typing import Any, cast
 
+from rashomon.checking.history.scenes import NO_ORDER, SceneLine, SceneProof, SceneReport
+from rashomon.common.text import counted, join_names
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.history.scenes import NO_ORDER, SceneLine, SceneProof, SceneReport
 from rashomon.harness.scenes.check import (
     ANY_SNAPSHOTS,
     SERIALIZABLE,
@@ -45,7 +46,6 @@ from rashomon.harness.scenes.stage import LOCK_TIMEOUT, PlayedScene, SceneStage,
 from rashomon.harness.scenes.statements import SceneTable
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.sql.client import call
-from rashomon.harness.text import counted, join_names
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_statements import after_creation
 

@@ -17,7 +17,7 @@ import select
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from rashomon.harness.history.operation_errors import OperationError
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient, parse_response
 from rashomon.node.protocol import Outcome

@@ -11,9 +11,9 @@ from typing import Annotated, Any, Literal
 import yaml
 from pydantic import ConfigDict, Field, TypeAdapter, ValidationError, model_serializer, model_validator
 
+from rashomon.common.yaml_document import validation_error
 from rashomon.faults.traits import LossEvent
 from rashomon.harness.spec.base import Spec
-from rashomon.harness.yaml_document import validation_error
 
 FilePattern = Annotated[str, Field(pattern=r"^[^/]*[^/.][^/]*$")]
 """The name of a file, without its directory."""

@@ -7,8 +7,8 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
+from rashomon.common.yaml_document import problem_error
 from rashomon.harness.spec.base import ExtensibleSpec
-from rashomon.harness.yaml_document import problem_error
 from rashomon.node.registry import unknown_name
 
 

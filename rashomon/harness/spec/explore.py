@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic import Field, field_validator
 
-from rashomon.harness.fault_catalog import FAULTS, trigger_problem
+from rashomon.common.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.spec.base import ExtensibleSpec
 
 MAX_BALLAST_MIB = 1024

@@ -19,8 +19,8 @@ from typing import Any, ClassVar, Literal, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
+from rashomon.common.yaml_document import problem_error
 from rashomon.harness.spec.base import Spec
-from rashomon.harness.yaml_document import problem_error
 
 ANY_MESSAGE = "any"
 

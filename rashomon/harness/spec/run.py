@@ -13,9 +13,10 @@ from typing import Annotated, Any, Literal
 import yaml
 from pydantic import Field
 
+from rashomon.checking.require import RequireSpec
+from rashomon.common.fault_catalog import fault_traits
+from rashomon.common.files import write_atomically
 from rashomon.faults.cluster_kinds import ClusterKind
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.accept import AcceptEntry, FilePattern
 from rashomon.harness.spec.base import ExtensibleSpec as ExtensibleSpec
@@ -27,7 +28,6 @@ from rashomon.harness.spec.failover import FailoverPlan
 from rashomon.harness.spec.nemesis import FaultChoice as FaultChoice
 from rashomon.harness.spec.nemesis import FaultStream as FaultStream
 from rashomon.harness.spec.nemesis import NemesisSpec as NemesisSpec
-from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.scenario import MAX_SCENARIO_OPERATIONS as MAX_SCENARIO_OPERATIONS
 from rashomon.harness.spec.scenario import ScenarioFault as ScenarioFault
 from rashomon.harness.spec.scenario import ScenarioOperation as ScenarioOperation

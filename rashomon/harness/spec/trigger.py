@@ -10,9 +10,9 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer, model_validator
 
-from rashomon.harness.crash_points import ANY, CALLS, MAX_POINTS
+from rashomon.common.crash_points import ANY, CALLS, MAX_POINTS
+from rashomon.common.yaml_document import problem_error
 from rashomon.harness.spec.base import Spec
-from rashomon.harness.yaml_document import problem_error
 
 TriggerEvent = Literal["send", "deliver", "append", "any"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}

@@ -12,11 +12,11 @@ from typing import Any
 
 from pydantic import Field, field_validator
 
+from rashomon.common.yaml_document import to_list, validation_error
 from rashomon.faults.services import ServiceMap
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
-from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
 

@@ -20,14 +20,14 @@ from urllib.parse import urlsplit
 import requests
 from requests.adapters import BaseAdapter
 
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operation_errors import REFUSED, connect_failure, no_response
+from rashomon.common.errors import root_cause_message
+from rashomon.common.files import python_path
 from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.targets import Status
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.errors import root_cause_message
-from rashomon.harness.files import python_path
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operation_errors import REFUSED, connect_failure, no_response
 from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.control_port import DeadlineSocket, read_status, send_control_request

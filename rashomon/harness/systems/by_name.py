@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from copy import copy
 
+from rashomon.common.database_url import is_database_url
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.database_url import is_database_url
 from rashomon.harness.extensions import (
     PROGRAMS_EXTENSION,
     load_part,

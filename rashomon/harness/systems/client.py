@@ -20,7 +20,7 @@ Checkers rely on the outcome, so a client must classify it strictly:
 An exception from `open` counts as `fail`, because nothing was sent. An exception from `invoke`, such as a timeout,
 counts as `info`. Programming errors such as `IndexError` are treated as bugs in the client, and the outcome names the
 line in your file that raised the error. If such an error occurs while no fault is active, the verdict of the run is
-`unknown` (see `rashomon.harness.checkers.run.client_errors`).
+`unknown` (see `rashomon.checking.checkers.run.client_errors`).
 
 An operation must never receive the response to another operation. On a reused connection, this can happen when a
 response arrives late or twice. The harness therefore closes the connection after every `info` outcome, and opens a new
@@ -38,7 +38,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from rashomon.harness.history.operation_errors import OperationError, connect_failure
+from rashomon.checking.history.operation_errors import OperationError, connect_failure
 from rashomon.harness.systems.executables.clients import describe
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome

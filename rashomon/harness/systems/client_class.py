@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.common.errors import BadInput
+from rashomon.common.files import PACKAGE_DIRECTORY
 
 _ARGUMENTS = ("", "key", "key, value", "key, old, new")
 _SUFFICIENT_METHOD_SETS = [

@@ -12,13 +12,13 @@ A description names its client with `client`, `http`, `sql` or `command`. The la
    and to send a request, and gets patterns and the rule for new responses.
 3. Implement `ClientInterface`, and return it from `_client_of` in `harness/systems/external_loader.py`. Its attributes
    declare what generic code has to know, such as `chooses_server`. Its `advice` is in
-   `harness/checkers/text/client_advice.py`.
+   `checking/checkers/text/client_advice.py`.
 4. To learn the section with `init --examples`, write a parser that returns `FoundExamples`, and a subclass of
-   `ExampleSender`, as in `examples/commands.py` and `examples/command_sender.py`. `as_http_status` in
-   `harness/history/response_patterns.py` says what a status suggests.
+   `ExampleSender`, as in `init/trials/commands.py` and `init/trials/command_sender.py`. `as_http_status` in
+   `checking/history/response_patterns.py` says what a status suggests.
 5. Add the section to `tests/harness/systems/test_every_key.py` and to `docs/tools/templates/system-descriptions.md`.
    Test that a correct store is valid and that a broken one is a violation, as
-   `tests/examples/end_to_end/test_client_programs.py` does. Run `tests/compatibility/` and `make reference` too.
+   `tests/init/trials/end_to_end/test_client_programs.py` does. Run `tests/compatibility/` and `make reference` too.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.setup_requests import set_up

@@ -18,13 +18,13 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 from pydantic import BeforeValidator, create_model
 
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.sql_levels import SQL_LEVELS
+from rashomon.checking.history.values import show
+from rashomon.common.database_url import parse_url, short_url
+from rashomon.common.errors import BadInput, RashomonError, RunFailed
+from rashomon.common.files import python_path
 from rashomon.faults.traits import FaultTraits, OptionsByName
-from rashomon.harness.database_url import parse_url, short_url
-from rashomon.harness.errors import BadInput, RashomonError, RunFailed
-from rashomon.harness.files import python_path
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.sql_levels import SQL_LEVELS
-from rashomon.harness.history.values import show
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.database_driver import DatabaseEndpoint, DatabaseFailure, load_driver

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Any, Protocol, cast
 
-from rashomon.harness.database_url import DatabaseUrl
+from rashomon.common.database_url import DatabaseUrl
 
 CONNECT_SECONDS = 4
 """The time limit for connecting to a server."""

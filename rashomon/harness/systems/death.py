@@ -14,7 +14,7 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from rashomon.harness.text import LAST_OUTPUT, shorten
+from rashomon.common.text import LAST_OUTPUT, shorten
 
 ANSI_COLOR = re.compile(r"\x1b\[[\d;]*m")
 _CRASH_SIGNALS = {

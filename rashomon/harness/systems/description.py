@@ -9,9 +9,10 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, field_validator, model_validator
 
-from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.fault_catalog import FAULTS, make_fault, with_implied_options
-from rashomon.harness.history.sql_levels import PRIMARY
+from rashomon.checking.checkers.isolation.models import MODEL_OF
+from rashomon.checking.history.sql_levels import PRIMARY
+from rashomon.common.fault_catalog import FAULTS, make_fault, with_implied_options
+from rashomon.common.yaml_document import Document, validation_error
 from rashomon.harness.spec.accept import AcceptEntry
 from rashomon.harness.spec.run import ConsistencyModel
 from rashomon.harness.systems.assertion import Assertion
@@ -24,7 +25,6 @@ from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.sql.description import SqlDescription
 from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLines
-from rashomon.harness.yaml_document import Document, validation_error
 from rashomon.node.registry import UnknownName, unknown_name
 
 _PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)")

@@ -39,14 +39,15 @@ from typing import Any, Literal, NamedTuple, Self
 
 from pydantic import BaseModel
 
+from rashomon.checking.checkers.isolation.settings import level_of_setting
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.sql_levels import SQL_LEVELS
+from rashomon.common.errors import BadInput
+from rashomon.common.files import PACKAGE_DIRECTORY
+from rashomon.common.text import join_names
 from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.faults.targets import AUXILIARY, ROUTER, Status
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.checkers.isolation.settings import level_of_setting
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.spec.run import RunSpec, assign_parts
 from rashomon.harness.systems.abilities import describe_fixed_options
@@ -67,7 +68,6 @@ from rashomon.harness.systems.sql.description import ALL_LEVELS
 from rashomon.harness.systems.system import HARNESS, System
 from rashomon.harness.systems.traits import CaseDefaults, ReplicaTraits, SystemTraits
 from rashomon.harness.systems.upgrades import missing_program, problem_of_changes, problem_of_early_use
-from rashomon.harness.text import join_names
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SERVER, SPARE, Outcome
 

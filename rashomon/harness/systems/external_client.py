@@ -10,14 +10,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.history.events import NEW_RESPONSE, RESPONSE, SERVER_ROLE, encode_line, parse_line
+from rashomon.checking.history.new_responses import OutcomeOfDelete, PresumedOutcome
+from rashomon.checking.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.response_patterns import as_text, may_be_value
+from rashomon.checking.history.server_roles import OutcomeWithRole
+from rashomon.common.files import short_socket_path
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.files import short_socket_path
-from rashomon.harness.history.events import NEW_RESPONSE, RESPONSE, SERVER_ROLE, encode_line, parse_line
-from rashomon.harness.history.new_responses import OutcomeOfDelete, PresumedOutcome
-from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.response_patterns import as_text, may_be_value
-from rashomon.harness.history.server_roles import OutcomeWithRole
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.executables.http_operations import STEP, base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse

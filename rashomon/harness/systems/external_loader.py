@@ -13,9 +13,11 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ValidationError, create_model
 
+from rashomon.checking.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
+from rashomon.common.errors import BadInput
+from rashomon.common.text import no_effect
+from rashomon.common.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
-from rashomon.harness.errors import BadInput
 from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.class_client import ClassClient
@@ -43,8 +45,6 @@ from rashomon.harness.systems.sql.description import SqlOptions, option_fields
 from rashomon.harness.systems.start_lines.lines import replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import SystemOptions
-from rashomon.harness.text import no_effect
-from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.node.registry import UnknownName
 from rashomon.secrets.set_up import STORED_SECRET, export_secrets, key_with_secret, learn_description
 

@@ -9,7 +9,7 @@ import re
 from contextlib import suppress
 from typing import Any
 
-from rashomon.harness.history.flow_values import CHANGE, TIME_PATTERN
+from rashomon.checking.history.flow_values import CHANGE, TIME_PATTERN
 from rashomon.secrets.known import MIN_SECRET_LENGTH
 from rashomon.secrets.names import is_secret_field
 from rashomon.secrets.redact import replace_known

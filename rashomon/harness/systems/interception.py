@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import Flag, auto
 
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec
 
 

@@ -6,7 +6,7 @@ import json
 import re
 from typing import Any
 
-from rashomon.harness.history.values import plain_text
+from rashomon.checking.history.values import plain_text
 from rashomon.harness.systems.death import ANSI_COLOR
 
 _MAX_LINE_LENGTH = 400

@@ -6,9 +6,9 @@ from typing import Any
 
 from pydantic import Field, model_validator
 
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.http.request import HttpRequest, RequestLine
-from rashomon.harness.yaml_document import validation_error
 
 
 class MaintenanceTask(DescriptionPart):

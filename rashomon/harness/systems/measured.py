@@ -13,8 +13,8 @@ from typing import Annotated, NamedTuple, Protocol, runtime_checkable
 
 from pydantic import Field, model_validator
 
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
-from rashomon.harness.yaml_document import validation_error
 
 FAILOVER_LIMIT_SECONDS = 45.0
 """How long a failover is awaited if it seems possible. Common timeouts are up to 30 s."""

@@ -11,11 +11,11 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
+from rashomon.common.yaml_document import validation_error
 from rashomon.faults.cluster import CLIENT, SPARE
 from rashomon.faults.targets import part_problem
 from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.description_part import DescriptionPart
-from rashomon.harness.yaml_document import validation_error
 from rashomon.node.protocol import SERVER
 from rashomon.node.registry import unknown_name
 

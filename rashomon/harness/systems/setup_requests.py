@@ -11,10 +11,10 @@ from contextlib import closing
 from itertools import count
 from typing import Any
 
+from rashomon.checking.history.new_responses import PresumedOutcome
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.history.new_responses import PresumedOutcome
-from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.node.protocol import Outcome
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from string import Template
 from typing import Literal, NamedTuple
 
-from rashomon.harness.errors import MissingAbility
+from rashomon.common.errors import MissingAbility
 from rashomon.harness.in_runner import install_advice, is_in_runner
 
 

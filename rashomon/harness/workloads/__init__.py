@@ -8,7 +8,7 @@ splits (`workloads/lease_clients.py`). Otherwise a busy machine would act as a f
 
 **A deleted key has one write, one delete and one client.** A delete is checked as a write of the initial value, and a
 repeated value needs a search instead of the near-linear algorithm. On a shared key with many unknown outcomes, that
-search could reach its limit (`workloads/register.py`). `history/functions.py` says which functions read, change or
+search could reach its limit (`workloads/register.py`). `checking/history/functions.py` says which functions read, change or
 take a value.
 """
 

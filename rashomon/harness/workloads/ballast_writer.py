@@ -1,14 +1,20 @@
-"""The clients that write ballast (`rashomon.harness.history.ballast`) before they turn to the workload."""
+"""The clients that write ballast (`rashomon.checking.history.ballast`) before they turn to the workload."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
 
+from rashomon.checking.history.ballast import (
+    ballast_key,
+    ballast_label,
+    is_ballast_key,
+    label_of_result,
+    value_of_label,
+)
+from rashomon.checking.history.operation_errors import is_connect_failure
+from rashomon.common.text import shorten
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.ballast import ballast_key, ballast_label, is_ballast_key, label_of_result, value_of_label
-from rashomon.harness.history.operation_errors import is_connect_failure
-from rashomon.harness.text import shorten
 from rashomon.harness.workloads.client_process import ClientContext, Send, Task, Wait, WorkloadClient
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.node.protocol import Outcome

@@ -6,10 +6,10 @@ from collections.abc import Collection, Sequence
 
 from pydantic import Field
 
-from rashomon.harness.checkers.causal_durability import find_missing_writes
-from rashomon.harness.checkers.run.final_reads import final_reads_position
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import pair_events
+from rashomon.checking.checkers.causal_durability import find_missing_writes
+from rashomon.checking.checkers.run.final_reads import final_reads_position
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation

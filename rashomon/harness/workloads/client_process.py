@@ -29,12 +29,12 @@ from collections.abc import Callable, Collection, Generator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
+from rashomon.checking.history.events import AIMED, NEW_RESPONSE, RESENT_WITHOUT_ID, RESPONSE, SERVER_ROLE, Event
+from rashomon.checking.history.functions import DELETE, READING
+from rashomon.checking.history.new_responses import OutcomeOfDelete, PresumedOutcome
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.server_roles import OutcomeWithRole
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.events import AIMED, NEW_RESPONSE, RESENT_WITHOUT_ID, RESPONSE, SERVER_ROLE, Event
-from rashomon.harness.history.functions import DELETE, READING
-from rashomon.harness.history.new_responses import OutcomeOfDelete, PresumedOutcome
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.server_roles import OutcomeWithRole
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process

@@ -14,7 +14,7 @@ from typing import ClassVar
 
 from pydantic import Field
 
-from rashomon.harness.history.events import Event
+from rashomon.checking.history.events import Event
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import FinalOperation, Workload, WorkloadOptions
 from rashomon.node.machine import Operation

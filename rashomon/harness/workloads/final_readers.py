@@ -9,9 +9,9 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.harness.workloads.replica_activity import is_unreachable

@@ -15,9 +15,9 @@ import threading
 from collections import Counter
 from typing import Any
 
+from rashomon.checking.checkers.models.lock.terms import is_number
+from rashomon.checking.history.events import RESOURCE
 from rashomon.faults.lock_holders import LockHolder, LockHolders
-from rashomon.harness.checkers.models.lock.terms import is_number
-from rashomon.harness.history.events import RESOURCE
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.lock import Lock
 from rashomon.harness.workloads.pacing import Pace, client_of

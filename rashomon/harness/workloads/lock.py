@@ -7,8 +7,8 @@ from typing import Any
 
 from pydantic import Field
 
+from rashomon.checking.checkers.models.lock.terms import MAX_LEASE_SECONDS, MIN_LEASE_SECONDS, LockTerms, owner_in
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.checkers.models.lock.terms import MAX_LEASE_SECONDS, MIN_LEASE_SECONDS, LockTerms, owner_in
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.workload import SENDS_KEY, FinalOperation, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
@@ -17,7 +17,7 @@ from rashomon.node.option_types import Count, Share
 _FINAL_OWNER = "nobody"
 """The lock owner that the final operations use. No client process has this name."""
 _MAX_HELD_SHARE_OF_LEASE = 0.8
-_MODEL_WITH_TERMS = "rashomon.harness.checkers.models.lock.leases:LeasedLock"
+_MODEL_WITH_TERMS = "rashomon.checking.checkers.models.lock.leases:LeasedLock"
 
 
 class LockOptions(KeyedOptions):

@@ -8,8 +8,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from queue import SimpleQueue
 
+from rashomon.common.errors import RunFailed
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.errors import RunFailed
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,

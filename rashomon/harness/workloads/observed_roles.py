@@ -10,9 +10,9 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from rashomon.checking.history.new_responses import PresumedOutcome
+from rashomon.checking.history.operation_errors import OperationError, is_connect_failure
 from rashomon.faults.targets import AUXILIARY, FOLLOWER, LEADER
-from rashomon.harness.history.new_responses import PresumedOutcome
-from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 from rashomon.node.protocol import Outcome
 
 _Service = tuple[str, bool]

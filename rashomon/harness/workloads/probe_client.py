@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import count, cycle
 
-from rashomon.harness.history.functions import DELETE
+from rashomon.checking.history.functions import DELETE
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, Wait
 from rashomon.harness.workloads.final_readers import first_new_process, used_keys
 from rashomon.harness.workloads.workload import keys_of

@@ -7,8 +7,8 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.checkers.models.queue.drain import unfinished_queues
-from rashomon.harness.history.events import Event
+from rashomon.checking.checkers.models.queue.drain import unfinished_queues
+from rashomon.checking.history.events import Event
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.workload import Memory, OperationNeeds, WorkloadTraits
 from rashomon.node.machine import Operation

@@ -9,10 +9,10 @@ from typing import Any, ClassVar
 
 from pydantic import Field
 
+from rashomon.checking.checkers.models.records import CREATE, LIST, keys_not_read_back, unsettled_keys
+from rashomon.checking.checkers.models.records_by_id import READ_BACK
+from rashomon.checking.history.events import Event
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.checkers.models.records import CREATE, LIST, keys_not_read_back, unsettled_keys
-from rashomon.harness.checkers.models.records_by_id import READ_BACK
-from rashomon.harness.history.events import Event
 from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
 from rashomon.harness.workloads.workload import FinalOperation, Memory, OperationNeeds
 from rashomon.node.machine import Operation

@@ -51,10 +51,10 @@ from typing import Any, NamedTuple, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
+from rashomon.checking.checkers.run.lost_operations import MIN_FINAL_READS
+from rashomon.checking.history.ballast import is_ballast_key
+from rashomon.checking.history.functions import DELETE
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
-from rashomon.harness.history.ballast import is_ballast_key
-from rashomon.harness.history.functions import DELETE
 from rashomon.harness.spec.explore import MAX_BALLAST_MIB
 from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.odd_values import look_alike, near_value

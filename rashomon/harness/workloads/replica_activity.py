@@ -14,7 +14,7 @@ from bisect import bisect
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
-from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
+from rashomon.checking.history.operation_errors import OperationError, is_connect_failure
 from rashomon.harness.workloads.observed_roles import ObservedRoles
 from rashomon.node.protocol import Outcome
 

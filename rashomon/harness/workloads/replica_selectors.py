@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Collection, Sequence
 
-from rashomon.harness.history.operation_errors import is_connect_failure
+from rashomon.checking.history.operation_errors import is_connect_failure
 from rashomon.node.protocol import Outcome
 
 _FIRST_BACKOFF_SECONDS = 0.05  # doubles with each consecutive failure

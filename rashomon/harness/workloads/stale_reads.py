@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.isolation.models import MODEL_OF, ORDER_KINDS, TIME
+from rashomon.checking.checkers.isolation.models import MODEL_OF, ORDER_KINDS, TIME
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import keys_of, read_of

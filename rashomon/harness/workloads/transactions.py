@@ -37,12 +37,12 @@ from typing import Any, ClassVar, Literal
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
+from rashomon.checking.checkers.isolation.durability import find_missing_writes, keys_with_unseen_appends
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.scenes import SCENE_SECONDS, SCENES
+from rashomon.checking.history.sql_levels import SQL_LEVELS, key_at_level, level_of_key
 from rashomon.faults.randomness import random_share_for, shared_rng_for
-from rashomon.harness.checkers.isolation.durability import find_missing_writes, keys_with_unseen_appends
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
-from rashomon.harness.history.sql_levels import SQL_LEVELS, key_at_level, level_of_key
 from rashomon.harness.workloads.workload import (
     FinalOperation,
     Memory,

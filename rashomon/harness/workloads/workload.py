@@ -24,7 +24,7 @@ For maintainers: adding a built-in workload
    `availability` and `faults`. The class's docstring and the descriptions of its options are published in the manual.
    Each numeric option needs an upper limit. `rashomon list machines` and `rashomon list models` show the names, which can
    differ: registers use the machine `kv` and the model `register`. For a new service, first add its state machine
-   (`node/machine.py`) and its model (`harness/checkers/models/model.py`).
+   (`node/machine.py`) and its model (`checking/checkers/models/model.py`).
 3. Implement `plan`. An operation must follow from the seed, the client and its number alone, so that `rashomon replay`
    can repeat it. Write each value only once if the state machine allows it, since such histories are checked fastest.
 4. List each function in `operation_needs`, against which an `http` description is validated. Declare `traits` with the
@@ -34,26 +34,26 @@ For maintainers: adding a built-in workload
    functions, set `only_if_named = True`. Otherwise the new workload could become the default for a user's client or
    state machine.
 6. Unless the workload has the name of its model, or consists of transactions, add it to `_MODEL_BY_WORKLOAD` in
-   `harness/checkers/model_choice.py`. `rashomon check` uses that table to choose a model.
+   `checking/checkers/model_choice.py`. `rashomon check` uses that table to choose a model.
 7. If the workload leaves out functions of its state machine, list them in `LEFT_ALONE` in
    `tests/harness/workloads/test_workloads.py`.
 8. `tests/harness/runs/test_broken_stores.py` runs the workload against stores that forget, drop, invent and repeat
    writes. Each must be a violation, or be listed in `UNOBSERVABLE` with the reason. For example, a workload that
    overwrites values cannot observe `AppliesWritesTwice`. A workload without a state machine needs an entry in
    `STAND_INS` in `tests/support/broken_stores.py`, and a workload of transactions an entry in `KIND_OF_WORKLOAD` in
-   `tests/harness/history/test_defect_matrix.py`.
+   `tests/checking/history/test_defect_matrix.py`.
 9. Run `make reference`, which updates `docs/reference/workloads.md`, and add a line under "Unreleased" in CHANGELOG.md.
 
 The job is done when these commands pass, and the run is `valid`. They include tests that `make test` leaves out.
 
-    .venv/bin/pytest tests/harness/workloads/test_workloads.py tests/harness/history/test_directories.py
+    .venv/bin/pytest tests/harness/workloads/test_workloads.py tests/checking/history/test_directories.py
     .venv/bin/pytest -k NAME tests/harness/runs/test_broken_stores.py tests/node/test_every_machine.py
     .venv/bin/pytest -k NAME tests/simulation/generate/test_generate_run.py
     echo '{systems: raft, replicas: 3, duration_seconds: 10, workloads: NAME, faults: kill}' > /tmp/try.yaml
     .venv/bin/rashomon run /tmp/try.yaml --cluster simulated
     make lint test-fast
 
-`harness/history/functions.py` has the steps for a new operation.
+`checking/history/functions.py` has the steps for a new operation.
 """
 
 from __future__ import annotations
@@ -67,10 +67,10 @@ from typing import Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
 
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.run.lost_operations import keys_with_lost_operations
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.run.lost_operations import keys_with_lost_operations
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operations import TRANSACTION, HistoryOperation
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.machines.transactions import Transactions

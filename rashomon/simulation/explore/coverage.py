@@ -16,8 +16,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import count_operations
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.operations import count_operations
 from rashomon.harness.spec.run import RunSpec, SimulationSpec
 from rashomon.simulation.simulator.run import SimulationResult
 

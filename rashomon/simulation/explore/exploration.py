@@ -20,14 +20,17 @@ from typing import Literal, NamedTuple
 
 from pebble import ProcessExpired
 
+from rashomon.checking.checkers.diagnosis import AcceptedDamage
+from rashomon.checking.checkers.result import Verdict
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.common.errors import EXIT_RUN_FAILED, BadInput, RunFailed
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
-from rashomon.harness.checkers.diagnosis import AcceptedDamage
-from rashomon.harness.checkers.result import Verdict
-from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
-from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput, RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.executor import (
+from rashomon.harness.invariants.declaration import InvariantsBug
+from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
+from rashomon.harness.spec.run import RunSpec
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.executor import (
     POLL_SECONDS,
     RemoteExecutor,
     WorkersLost,
@@ -35,9 +38,6 @@ from rashomon.harness.explore.executor import (
     executor_or_local,
     is_call_timeout,
 )
-from rashomon.harness.invariants.declaration import InvariantsBug
-from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
-from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.coverage import Coverage
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, explore_run
 from rashomon.simulation.generate.run import generate_run

@@ -15,7 +15,11 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, Field
 
-from rashomon.harness.explore.saved_searches import (
+from rashomon.common.files import is_locked
+from rashomon.harness.runs.directories import campaign_directory
+from rashomon.harness.sources import files_of_system, hash_command, source_of
+from rashomon.harness.spec.run import RunSpec
+from rashomon.search.saved_searches import (
     SETTINGS,
     Digests,
     describe_changes,
@@ -25,10 +29,6 @@ from rashomon.harness.explore.saved_searches import (
     digest_settings,
     read_searches,
 )
-from rashomon.harness.files import is_locked
-from rashomon.harness.runs.directories import campaign_directory
-from rashomon.harness.sources import files_of_system, hash_command, source_of
-from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.exploration import CaseStart
 from rashomon.simulation.generate.run import GENERATOR_VERSION
 

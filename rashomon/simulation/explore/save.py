@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from rashomon.harness.errors import RashomonError, RunFailed
+from rashomon.common.errors import RashomonError, RunFailed
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.runs.simulated_steps import Simulate

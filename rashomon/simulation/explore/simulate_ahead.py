@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from concurrent.futures import Future, wait
 
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
-from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.spec.run import RunSpec
+from rashomon.search.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.simulation.simulator.run import SimulationResult, simulate
 
 LIMIT_SECONDS = 86_400.0

@@ -7,19 +7,19 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import CheckerTraits
+from rashomon.checking.checkers.diagnosis import AcceptedDamage
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.conditions import causes_first
+from rashomon.checking.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.validate import validate
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.campaign.checks import make_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits
-from rashomon.harness.checkers.diagnosis import AcceptedDamage
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.conditions import causes_first
-from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.validate import validate
 from rashomon.harness.outcome import SetAside, check_set_aside, settings_of
 from rashomon.harness.run_result import RunGuarantees
 from rashomon.harness.runs.stale_read_chance import has_missed_chance

@@ -9,8 +9,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import ClassVar
 
+from rashomon.common.errors import RunFailed
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.errors import RunFailed
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.generate.program_runs import generate_program_run
 from rashomon.simulation.generate.programs import learn_from_trial

@@ -14,7 +14,7 @@ The file is one JSON object::
                 "reserved_until": where another exploration begins while this one is running,
                 "regression_seeds": [{"seed": a seed that failed before, "verdict": its verdict now, or null}],
                 "outdated_seeds": the regression seeds that generated other runs when they failed,
-                "failing_seeds": the seeds that failed now, "digests": see rashomon.harness.explore.saved_searches,
+                "failing_seeds": the seeds that failed now, "digests": see rashomon.search.saved_searches,
                 "generator": the version of the rules that turn a seed into a run; 1 if it is missing,
                 "findings": [{"checker", "anomaly", "sentence", "seed", "runs": runs with this finding,
                               "folder": directory of the saved run,
@@ -35,7 +35,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.diagnosis.consistency import consistency_as_json
-from rashomon.harness.explore.saved_searches import write_search_file
+from rashomon.search.saved_searches import write_search_file
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.simulation.explore.save import replay_command, shrink_command
 from rashomon.simulation.generate.run import GENERATOR_VERSION

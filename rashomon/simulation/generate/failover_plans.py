@@ -17,7 +17,7 @@ import random
 from collections.abc import Iterator, Sequence
 from itertools import count, islice
 
-from rashomon.harness.fault_catalog import FAULTS, fault_traits
+from rashomon.common.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.spec.failover import (
     AwaitedEvent,
     FailoverPlan,

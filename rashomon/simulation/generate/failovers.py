@@ -17,8 +17,8 @@ import random
 from collections.abc import Iterator
 from typing import cast
 
+from rashomon.common.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.faults.fault import RunContext
-from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec, Trigger, TriggerEvent
 from rashomon.simulation.generate.failover_plans import DISTINCT_VALUES, with_failover_plan
 from rashomon.simulation.generate.option_values import is_free, log_uniform, override_options, run_rng

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import random
 
+from rashomon.common.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
-from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec
 from rashomon.simulation.generate.option_values import log_uniform, randomize_options, run_rng
 from rashomon.simulation.generate.targeted_faults import (

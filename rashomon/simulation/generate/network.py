@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from rashomon.harness.fault_catalog import FAULTS, fault_traits
+from rashomon.common.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.spec.run import (
     ExploreSpec,
     FaultChoice,

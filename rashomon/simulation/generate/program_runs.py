@@ -6,9 +6,9 @@ so the campaign's values are only a starting point here, whereas they are limits
 
 from __future__ import annotations
 
+from rashomon.checking.require import RequireSpec
+from rashomon.common.fault_catalog import FAULTS, fault_problem
 from rashomon.faults.fault import RunContext
-from rashomon.harness.fault_catalog import FAULTS, fault_problem
-from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.simulation.generate.failovers import add_failovers

@@ -10,8 +10,8 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import pairwise
 
-from rashomon.harness.errors import RashomonError
-from rashomon.harness.fault_catalog import fault_traits
+from rashomon.common.errors import RashomonError
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 from pydantic import ValidationError
 
+from rashomon.checking.require import RequireSpec
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import plan_injections
-from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, Named, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.simulation.generate.nemesis import generate_nemesis

@@ -1,6 +1,6 @@
 """Generates the explored runs of a system description in virtual time.
 
-The runs have the fault patterns of the search in real time (`rashomon.harness.explore.real.plan`), with fewer operations,
+The runs have the fault patterns of the search in real time (`rashomon.search.real.plan`), with fewer operations,
 since each operation costs CPU time. A run depends only on its case and its seed, so it cannot use trigger events that earlier
 runs revealed.
 """
@@ -12,16 +12,16 @@ from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
 
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import counted
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import campaign_entries
-from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.search.real.plan import Plan
+from rashomon.search.real.playbook import PATTERNS
+from rashomon.search.real.subject import Entry, Subject, load_entry
 from rashomon.simulation.generate.option_values import run_rng
 from rashomon.simulation.updated import updated
 

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from pydantic import BaseModel
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import CheckerTraits
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import OWN_KEY_OPTIONS, OWN_KEY_WEIGHT, options_for_search
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.spec.run import ExploreSpec, Named, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import WorkloadTraits

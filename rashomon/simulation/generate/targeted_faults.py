@@ -19,8 +19,8 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from rashomon.common.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
 from rashomon.faults.fault import RunContext
-from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream
 from rashomon.simulation.generate.option_values import (
     is_free,

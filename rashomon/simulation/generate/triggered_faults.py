@@ -16,8 +16,8 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, cast
 
+from rashomon.common.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.faults.fault import RunContext
-from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 from rashomon.simulation.generate.option_values import log_uniform, randomize_options

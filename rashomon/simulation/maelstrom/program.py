@@ -8,7 +8,7 @@ import shlex
 import shutil
 from pathlib import Path
 
-from rashomon.harness.errors import BadInput, RashomonError, RunFailed
+from rashomon.common.errors import BadInput, RashomonError, RunFailed
 
 _HEAD_BYTES = 256
 _INTERPRETERS = {".py": "python3", ".js": "node", ".mjs": "node", ".rb": "ruby", ".sh": "sh", ".pl": "perl"}

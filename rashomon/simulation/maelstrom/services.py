@@ -18,9 +18,9 @@ from itertools import count
 from random import Random
 from typing import Any, Final, NamedTuple
 
+from rashomon.checking.history.maelstrom_messages import ErrorCode, error_body
+from rashomon.checking.history.values import canonical, show
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.maelstrom_messages import ErrorCode, error_body
-from rashomon.harness.history.values import canonical, show
 from rashomon.simulation.maelstrom.clients.client import Body
 
 _MISSING: Final = object()

@@ -8,9 +8,9 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, field_validator
 
+from rashomon.checking.history.maelstrom_messages import SERVICE_NAMES
+from rashomon.common.errors import BadInput
 from rashomon.faults.traits import FaultTraits
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.system import Place, System, SystemOptions

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import HARNESS, NEMESIS
+from rashomon.checking.history.events import HARNESS, NEMESIS
+from rashomon.common.errors import BadInput
+from rashomon.common.text import shorten
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.simulated_steps import Label
-from rashomon.harness.text import shorten
 
 _HISTORY = "history.jsonl"
 _INTERNAL_FILES = ("statuses.jsonl", "trace.jsonl")

@@ -13,16 +13,16 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import find_injections
+from rashomon.common.errors import BadInput
+from rashomon.common.yaml_document import explain
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.defaults import SIMULATED_SERVER_RATE
 from rashomon.harness.campaign.validate import check_case
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
 from rashomon.harness.systems.by_name import system_of
-from rashomon.harness.yaml_document import explain
 from rashomon.simulation.simulator.run import simulate
 from rashomon.simulation.updated import updated
 

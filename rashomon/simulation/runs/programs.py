@@ -10,8 +10,8 @@ import time
 from contextvars import ContextVar
 from functools import cached_property
 
+from rashomon.common.errors import MissingAbility, RashomonError
 from rashomon.harness.engine.phases import show_phase
-from rashomon.harness.errors import MissingAbility, RashomonError
 from rashomon.harness.sources import hash_command
 from rashomon.simulation.runs.real_time_checks import rule_out_crash, rule_out_delays, rule_out_failed_start
 from rashomon.simulation.runs.simulated import ReplayCheckedRun, divergence_of_histories, simulate_here

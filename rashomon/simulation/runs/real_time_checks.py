@@ -9,14 +9,22 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import CheckerTraits, CheckOptions, Limits
+from rashomon.checking.checkers.run.liveness import (
+    CRASHED,
+    DIED,
+    NO_PROGRESS,
+    REAL_TIME,
+    STALLED,
+    Liveness,
+    observation,
+)
+from rashomon.checking.history.events import Event, HistoryWriter
+from rashomon.common.errors import RashomonError, ServersDidNotStart
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions, Limits
-from rashomon.harness.checkers.run.liveness import CRASHED, DIED, NO_PROGRESS, REAL_TIME, STALLED, Liveness, observation
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
-from rashomon.harness.errors import RashomonError, ServersDidNotStart
-from rashomon.harness.history.events import Event, HistoryWriter
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.workloads import WORKLOADS, make_workload

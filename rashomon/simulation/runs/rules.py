@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 
+from rashomon.common.errors import MissingAbility
 from rashomon.harness.campaign.extension_rules import ClusterRules
-from rashomon.harness.errors import MissingAbility
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.simulator.programs import clock_choice
 

@@ -24,11 +24,11 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import cast
 
-from rashomon.harness.checkers.run.liveness import REAL_TIME
+from rashomon.checking.checkers.run.liveness import REAL_TIME
+from rashomon.common.errors import RashomonError, ServersDidNotStart
+from rashomon.common.files import write_atomically
 from rashomon.harness.diagnosis.log_lines import split_virtual_time
 from rashomon.harness.engine.phases import show_phase
-from rashomon.harness.errors import RashomonError, ServersDidNotStart
-from rashomon.harness.files import write_atomically
 from rashomon.harness.runs.known_commands import remember_description
 from rashomon.harness.sources import files_of_system
 from rashomon.harness.spec.run import RunSpec

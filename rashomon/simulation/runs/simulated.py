@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from itertools import zip_longest
 
-from rashomon.harness.checkers.result import worst
+from rashomon.checking.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite

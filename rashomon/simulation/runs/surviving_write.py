@@ -16,14 +16,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation, pair_events
-from rashomon.harness.history.trace import Step
-from rashomon.harness.history.values import canonical
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operations import HistoryOperation, pair_events
+from rashomon.checking.history.trace import Step
+from rashomon.checking.history.values import canonical
+from rashomon.common.errors import RunFailed
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.harness.report.text import value_text
 from rashomon.harness.report.trace_file import stored_before_reply
 from rashomon.harness.spec.run import RunSpec, ScenarioFault

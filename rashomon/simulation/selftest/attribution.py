@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, SimulationSpec
 from rashomon.simulation.explore.simulate_and_check import FindingKind, check_run, findings_of, has_finding
 from rashomon.simulation.generate.run import generate_run

@@ -12,12 +12,12 @@ from typing import Any, Literal, get_args
 
 import yaml
 
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import builtin_faults
+from rashomon.common.yaml_document import to_list
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.spec.run import ExploreSpec, NemesisSpec, RunSpec
-from rashomon.harness.yaml_document import to_list
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name

@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Executor, wait
 
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.executor import POLL_SECONDS, executor_or_local
 from rashomon.harness.spec.run import RunSpec
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.executor import POLL_SECONDS, executor_or_local
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration, RunFunction
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.simulation.selftest.attribution import Attribution, attribute_finding

@@ -18,16 +18,16 @@ from typing import Any, NamedTuple
 from pydantic import TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as checked_dataclass
 
-from rashomon.harness.checkers.result import Verdict
-from rashomon.harness.checkers.run.invariants import ReportedViolations
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.errors import (
+from rashomon.checking.checkers.result import Verdict
+from rashomon.checking.checkers.run.invariants import ReportedViolations
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.common.errors import (
     BadInput,
     most_severe_exit_code,
 )
-from rashomon.harness.explore.saved_searches import write_search_file
+from rashomon.common.text import counted
 from rashomon.harness.report.markdown import markdown_table
-from rashomon.harness.text import counted
+from rashomon.search.saved_searches import write_search_file
 from rashomon.simulation.selftest.cases import Case, CaseCategory
 
 FORMAT = 1

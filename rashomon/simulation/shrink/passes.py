@@ -14,7 +14,7 @@ from contextlib import suppress
 from itertools import combinations
 from typing import Any, ClassVar
 
-from rashomon.harness.fault_catalog import fault_traits
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 from rashomon.simulation.explore.simulate_and_check import RunFinding, same_finding
 from rashomon.simulation.generate.option_values import FieldValues

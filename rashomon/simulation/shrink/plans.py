@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import count
 
-from rashomon.harness.fault_catalog import fault_traits
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, OperationStep, PlanStep
 from rashomon.harness.spec.run import FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS

@@ -17,8 +17,8 @@ from itertools import pairwise
 from operator import mul
 from typing import Any
 
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults.targets import replace_targets
-from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import keys_of

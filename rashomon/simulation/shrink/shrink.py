@@ -27,10 +27,10 @@ from concurrent.futures import FIRST_COMPLETED, wait
 from dataclasses import dataclass, replace
 from functools import partial
 
-from rashomon.harness.checkers.run.assertions import Assertions, failed_assertions
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
+from rashomon.checking.checkers.run.assertions import Assertions, failed_assertions
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.spec.run import RunSpec
+from rashomon.search.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.simulation.explore.simulate_and_check import (
     FindingKind,
     RunFinding,

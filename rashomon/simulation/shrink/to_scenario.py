@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits
-from rashomon.harness.checkers.run.conditions import Conditions
-from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
-from rashomon.harness.fault_catalog import FAULTS, fault_traits
-from rashomon.harness.history.events import AIMED, FINAL_READS, Event
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.trace import Step
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import CheckerTraits
+from rashomon.checking.checkers.run.conditions import Conditions
+from rashomon.checking.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
+from rashomon.checking.history.events import AIMED, FINAL_READS, Event
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.trace import Step
+from rashomon.common.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.spec.run import (
     MAX_SCENARIO_OPERATIONS,
     NemesisSpec,

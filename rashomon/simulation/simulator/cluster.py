@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Literal, cast
 
+from rashomon.checking.history.operation_errors import REFUSED, no_response
 from rashomon.faults.cluster import (
     ClockReading,
     ClusterError,
@@ -21,7 +22,6 @@ from rashomon.faults.cluster import (
     WipeResult,
 )
 from rashomon.faults.targets import Status, latest_members
-from rashomon.harness.history.operation_errors import REFUSED, no_response
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.member_changes import (
     CHANGE_REQUEST_TIMEOUT_SECONDS,

@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
+from rashomon.checking.history.trace import Step
 from rashomon.faults.cluster import Link
-from rashomon.harness.history.trace import Step
 from rashomon.simulation.simulator.event_loop import EventLoop
 
 

@@ -47,6 +47,7 @@ from functools import partial
 from itertools import pairwise
 from typing import Any, Literal, NamedTuple, get_args
 
+from rashomon.checking.history.trace import Step, Trace
 from rashomon.faults.cluster import (
     CLEAR,
     CLIENT,
@@ -61,7 +62,6 @@ from rashomon.faults.cluster import (
     all_links,
 )
 from rashomon.faults.randomness import random_share_for, rng_for
-from rashomon.harness.history.trace import Step, Trace
 from rashomon.harness.spec.run import SimulationSpec
 from rashomon.node.codec import decode
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND, EventLoop

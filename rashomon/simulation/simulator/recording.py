@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.history.events import Event, HistoryWriter, harness_event
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history.events import Event, HistoryWriter, harness_event
 from rashomon.simulation.simulator.world import BaseWorld
 
 _encode = json.JSONEncoder(separators=(",", ":")).encode
@@ -17,7 +17,7 @@ _RECENT_EVENTS = 15_000
 
 
 class InMemoryHistory:
-    """The history of a simulated run, in memory; see `rashomon.harness.history.events.HistoryWriter`."""
+    """The history of a simulated run, in memory; see `rashomon.checking.history.events.HistoryWriter`."""
 
     error: str | None = None
 
@@ -44,7 +44,7 @@ class InMemoryHistory:
 
     def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
         """Append an event that only a simulation can observe, such as an invariant violation. See
-        `rashomon.harness.checkers.run.invariants`.
+        `rashomon.checking.checkers.run.invariants`.
         """
         self.append({**observation(f, text, replicas), **more})
 

@@ -38,19 +38,19 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from rashomon.checking.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.checking.checkers.run.liveness import PROGRESS, STALLED, observation
+from rashomon.checking.history.trace import Step, Trace
+from rashomon.common.errors import RashomonError, RunFailed
+from rashomon.common.text import counted
 from rashomon.faults.cluster import CLIENT, Condition, Mode
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
-from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED, observation
 from rashomon.harness.engine.monitor import SAMPLE_SECONDS
 from rashomon.harness.engine.phases import ProgressDisplay
-from rashomon.harness.errors import RashomonError, RunFailed
-from rashomon.harness.history.trace import Step, Trace
 from rashomon.harness.invariants.invariants import CATCHES_UP
 from rashomon.harness.invariants.observations import InvariantViolation
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.describe import describe_operation
@@ -406,7 +406,7 @@ def write_result(directory: Path, result: SimulationResult) -> None:
 
 
 def write_trace(directory: Path, steps: Iterable[Step]) -> None:
-    """Write `trace.jsonl`; see `rashomon.harness.history.trace`."""
+    """Write `trace.jsonl`; see `rashomon.checking.history.trace`."""
     write_lines(directory / "trace.jsonl", steps)
 
 

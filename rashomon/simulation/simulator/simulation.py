@@ -11,6 +11,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.trace import CompactTrace, Step
+from rashomon.common.errors import RunFailed
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.acceptance.run import reviser_of_final_reads
@@ -18,9 +21,6 @@ from rashomon.harness.engine.monitor import Leaders, Sample, monitor_replicas
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.trace import CompactTrace, Step
 from rashomon.harness.invariants.observations import InvariantViolation
 from rashomon.harness.runs.parts import parts_of
 from rashomon.harness.spec.run import RunSpec

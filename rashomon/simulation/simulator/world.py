@@ -10,11 +10,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NoReturn
 
+from rashomon.checking.checkers.models.model import Model
+from rashomon.checking.history.trace import Trace
+from rashomon.common.errors import RashomonError
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.errors import RashomonError
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.trace import Trace
 from rashomon.harness.invariants.monitor import InvariantMonitor, RecordedAction
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation, Silence
 from rashomon.harness.invariants.service import model_of

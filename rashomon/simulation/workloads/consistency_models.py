@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.isolation.requirement import RequiredLevel
+from rashomon.checking.checkers.isolation.models import MODEL_OF
+from rashomon.checking.checkers.isolation.requirement import RequiredLevel
 from rashomon.node.registry import unknown_name
 
 _LEVELS_BY_SYNONYM = {

@@ -17,11 +17,11 @@ from typing import Any
 
 from pydantic import Field
 
+from rashomon.checking.checkers.models.kafka.lost import keys_with_missing_messages
+from rashomon.checking.checkers.models.kafka.steps import ASSIGN, POLL, POLL_ALL, SEND, all_steps, highest_offsets
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operations import pair_events
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.checkers.models.kafka.lost import keys_with_missing_messages
-from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL, POLL_ALL, SEND, all_steps, highest_offsets
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import pair_events
 from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import SENDS_KEY, FinalOperation, Memory, WorkloadTraits

@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.operations import TRANSACTION
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.spec.run import Named, RunSpec, SimulationSpec, SystemSpec
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES

@@ -20,6 +20,7 @@ from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
 from rashomon.cli.main import main
+from rashomon.common.files import short_socket_path
 from rashomon.faults.cluster import Link
 from rashomon.harness.clusters.detached import controller_client
 from rashomon.harness.clusters.detached import faults as detached_faults
@@ -32,7 +33,6 @@ from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
 from rashomon.harness.clusters.process_ids import find_marked, is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
-from rashomon.harness.files import short_socket_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from tests.support import ROOT
 from tests.support.manual import STORE_DESCRIPTION, STORE_PROGRAM, example, without_docker

@@ -18,9 +18,9 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.init import init_command
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.plan import Plan
+from rashomon.search.real.plan import Plan
 from tests.support import ROOT
 from tests.support.external_systems import skip_client_check
 from tests.support.platforms import like_macos

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support import ROOT
 from tests.support.file_store_runs import STORE, completed, run_until

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.events import Event
+from rashomon.checking.history.events import Event
+from rashomon.common.errors import RunFailed
 from tests.support.file_store_runs import STORE, completed, run_until, verdict_of_checkers
 from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.wired import require_disk_errors

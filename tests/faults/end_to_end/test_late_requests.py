@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 import rashomon
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.faults import RecordedInjection, find_injections
 from tests.support import forwarding_store
 from tests.support.wired import require_networks
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.checking.history.events import SavedHistory
 from rashomon.harness.engine import maintenance
-from rashomon.harness.history.events import SavedHistory
 from tests.harness.systems.end_to_end.test_scripts import execute
 
 pytestmark = pytest.mark.slow

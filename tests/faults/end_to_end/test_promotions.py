@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import yaml
 
-from rashomon.cli.new_system.promotions import check_promotions
-from rashomon.cli.new_system.templates import as_yaml
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import find_injections
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.faults import find_injections
+from rashomon.init.drafts.promotions import check_promotions
+from rashomon.init.drafts.templates import as_yaml
 from tests.support import promoted_store
 from tests.support.trial import Trial
 from tests.support.wired import require_networks

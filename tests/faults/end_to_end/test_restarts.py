@@ -8,7 +8,7 @@ import sys
 import pytest
 
 import rashomon
-from rashomon.harness.errors import RunFailed
+from rashomon.common.errors import RunFailed
 from tests.support import ROOT
 from tests.support.file_store_runs import completed, run_until, verdict_of_checkers
 from tests.support.wired import require_disk_errors, require_networks

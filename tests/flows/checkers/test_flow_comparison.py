@@ -9,8 +9,8 @@ import time
 
 import pytest
 
+from rashomon.checking.history.flow_trials import FlowTrial, ObservedValue, Schedule, StepFault
 from rashomon.flows.checkers.harm import is_queue_bookkeeping
-from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue, Schedule, StepFault
 from rashomon.harness.systems.hashed_secrets import redact_json
 from tests.support.flow_histories import PAY, UPDATE, Payments, fields_of, notes_of, response
 from tests.support.tiers import first_is_fast

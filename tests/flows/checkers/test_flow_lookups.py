@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.checking.history.flow_trials import ActionResponse, Lookup, ObservedValue, find_flows
 from rashomon.flows.checkers.jobs import job_states
-from rashomon.harness.history.flow_trials import ActionResponse, Lookup, ObservedValue, find_flows
 from tests.support.flow_histories import Payments
 
 

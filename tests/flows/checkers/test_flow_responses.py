@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import yaml
 
-from rashomon.harness.history.flow_trials import AcceptedFinding, ActionResponse, RefusalPattern
+from rashomon.checking.history.flow_trials import AcceptedFinding, ActionResponse, RefusalPattern
 from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from tests.support.flow_histories import Payments, fields_of, notes_of, response
 

@@ -9,9 +9,8 @@ import uuid
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.flows.checkers.checker import FlowsChecker
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.history.flow_trials import (
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.history.flow_trials import (
     ActionResponse,
     FlowEnd,
     FlowPlan,
@@ -24,6 +23,7 @@ from rashomon.harness.history.flow_trials import (
     as_json,
     flow_event,
 )
+from rashomon.flows.checkers.checker import FlowsChecker
 from tests.support.snapshots import wording
 
 PREFIX = "u1abcdef"

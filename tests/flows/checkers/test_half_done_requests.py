@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.flows.checkers.checker import FlowsChecker
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.history.flow_trials import (
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.history.flow_trials import (
     AcceptedFinding,
     ActionResponse,
     FlowEnd,
@@ -22,6 +21,7 @@ from rashomon.harness.history.flow_trials import (
     as_json,
     flow_event,
 )
+from rashomon.flows.checkers.checker import FlowsChecker
 
 PREFIX = "u1abcdef"
 ORDER = (PlannedRequest("order", "n1"),)

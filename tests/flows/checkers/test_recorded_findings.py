@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from rashomon.checking.history.flow_trials import HoldPoint, find_flows
 from rashomon.flows.checkers.harm import Harm
 from rashomon.flows.checkers.merging import merge_causes
 from rashomon.flows.checkers.serial import SerialModel
-from rashomon.harness.history.flow_trials import HoldPoint, find_flows
 from tests.support.flow_histories import Payments, fields_of, response
 
 

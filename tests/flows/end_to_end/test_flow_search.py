@@ -11,11 +11,11 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.flow_trials import find_flows
 from rashomon.flows.phases import FlowPhases
 from rashomon.flows.search_runs import unfinished_flow
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.flow_trials import find_flows
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support import ROOT
 from tests.support.trial import Trial

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from rashomon.common.errors import BadInput
 from rashomon.flows.har import reader
 from rashomon.flows.har.reader import MAX_FILE_BYTES, read_recording
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
 from rashomon.secrets.redact import redact
 from tests.support.har_entries import entry, recording_of, reply, write_har

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import Place

@@ -11,11 +11,11 @@ from inline_snapshot import snapshot
 
 from rashomon import FaultOptions, FaultTraits, ProtocolTraits, ProtocolVariant, TargetIsolation, WorkloadTraits
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.check_traits import find_problems, traits_problem
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.register import Register
 from rashomon.node.protocols import PROTOCOLS

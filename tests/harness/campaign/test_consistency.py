@@ -7,19 +7,19 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.analysis.consistency import describe_allowances
+from rashomon.checking.checkers.diagnosis import Behavior
+from rashomon.checking.history.response_forms import as_flow_yaml
+from rashomon.common.errors import BadInput
 from rashomon.faults.traits import LossEvent
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.defaults import options_for_search
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.diagnosis.acceptance.entries import are_accepted, narrowest_entries
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.choice import Allowances
-from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.measured import Measured
+from rashomon.search.analysis.consistency import describe_allowances
+from rashomon.search.real.choice import Allowances
 from rashomon.simulation.generate.run import generate_run
 
 OPERATIONS = {

@@ -12,17 +12,13 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult, Finding
 from rashomon.cli import case as run_case
 from rashomon.cli import shrink
 from rashomon.cli.campaign import run_campaign
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.run_result import RunResult
@@ -30,6 +26,10 @@ from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec.run import RunSpec
 from rashomon.home.catalog import read_exploration
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.real.search import Search
+from rashomon.search.real.state import SearchState
+from rashomon.search.real.trials import RunOutcome
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from tests.support.search_runs import subjects_of

@@ -12,6 +12,9 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.events import HistoryWriter
+from rashomon.checking.history.faults import find_injections
+from rashomon.common.errors import BadInput
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.load import (
     SEARCH_STATE,
@@ -24,15 +27,12 @@ from rashomon.harness.campaign.load import (
 from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.engine.live_cluster import LiveCluster
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.estimate import predict_trials
-from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.search.real.estimate import predict_trials
+from rashomon.search.real.resume import new_state
+from rashomon.search.real.search import Search
 from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_cluster import FakeCluster
 from tests.support.search_runs import subjects_of

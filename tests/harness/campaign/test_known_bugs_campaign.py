@@ -6,12 +6,12 @@ import random
 
 import pytest
 
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.models.register import Register
+from rashomon.checking.history.operations import PairedOperations, set_positions_by_time
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.history.operations import PairedOperations, set_positions_by_time
 from tests.support.brute import operation
 
 pytestmark = pytest.mark.slow

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign import validate
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.locate import find_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system

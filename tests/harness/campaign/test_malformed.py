@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
 
 
 def error_of(directory: Path, text: str) -> str:

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.common.crash_points import is_selected
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.clusters import capabilities
-from rashomon.harness.crash_points import is_selected
-from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
 
 ANY = {"trigger": {"call": "any"}}

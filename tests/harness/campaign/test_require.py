@@ -8,24 +8,24 @@ from xml.etree import ElementTree
 import pytest
 from click.testing import CliRunner
 
+from rashomon.checking.checkers.run.machine_delays import MachineDelays
 from rashomon.cli.explore_simulated import load_simulated_cases
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.run.machine_delays import MachineDelays
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.pattern_search import randomized_run
-from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocol import Outcome
 from rashomon.node.protocols.raft import Raft
+from rashomon.search.real.candidates import smaller_versions
+from rashomon.search.real.pattern_search import randomized_run
+from rashomon.search.real.plan import Plan
+from rashomon.search.real.search import Search
+from rashomon.search.real.state import SearchState
+from rashomon.search.real.trials import RunOutcome
 from rashomon.simulation.explore.exploration import CaseResult
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run, findings_of
 from rashomon.simulation.generate.run import generate_run

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
+from rashomon.common.errors import BadInput, MissingAbility
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import Place
 from tests.support.tiers import first_is_fast

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.replay import check_replayable
 from tests.support.tiers import first_is_fast

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.isolation.of_runs import Isolation
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.isolation.of_runs import Isolation
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import wording

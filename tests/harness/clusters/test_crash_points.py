@@ -9,9 +9,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from rashomon.common.crash_points import is_selected
 from rashomon.harness.clusters.call_connection import NEW_LISTENER, temporary_call_server
 from rashomon.harness.clusters.disks.points import WatchedPoints
-from rashomon.harness.crash_points import is_selected
 from rashomon.harness.linux import thread_state
 from tests.support.waiting import wait_for
 from tests.support.wired import require_disk_errors

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters.disks.damage import damage_file
-from rashomon.harness.fault_catalog import make_fault
 from rashomon.node.registry import UnknownName
 
 PREALLOCATED = b"record" * 10 + bytes(5000)

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from rashomon.common.errors import BadInput
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.clusters.hosts.docker.compose_project import name_volumes
 from rashomon.harness.clusters.interception import project
-from rashomon.harness.errors import BadInput
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.interception import BY_HAND, Interception, interceptions_of

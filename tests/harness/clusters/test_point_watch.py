@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.common.crash_points import HeldCall, PassedPoint, digest_of
 from rashomon.harness.call_server import points
 from rashomon.harness.call_server.files import FileCall
 from rashomon.harness.call_server.points import PointWatch
-from rashomon.harness.crash_points import HeldCall, PassedPoint, digest_of
 
 THREAD = 2**22 + 1
 """No thread has this ID or a larger one, so each such thread counts as a process."""

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.history.faults import RecordedInjection, find_injections
 from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.history.faults import RecordedInjection, find_injections
 from tests.support.wired import require_disk_errors
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,13 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from rashomon.checking.checkers.diagnosis import Behavior
+from rashomon.checking.checkers.run.final_reads import LAST_ROUND
+from rashomon.checking.history.events import FINAL_READS
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.values import canonical
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import (
     check_options,
     checker_names,
@@ -19,16 +25,10 @@ from rashomon.harness.campaign.checks import (
     run_checkers,
 )
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers.diagnosis import Behavior
-from rashomon.harness.checkers.run.final_reads import LAST_ROUND
 from rashomon.harness.diagnosis.acceptance.entries import are_accepted, narrowest_entries, summarize_accepted
 from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import FINAL_READS
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.values import canonical
 from rashomon.harness.spec.accept import AcceptEntry
 from rashomon.simulation.explore.simulate_and_check import check_run
 from rashomon.simulation.simulator.run import simulate

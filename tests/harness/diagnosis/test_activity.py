@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.checkers.run.liveness import observation
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history.events import FINAL_READS, SERVER_ROLE
+from rashomon.checking.history.operations import TRANSACTION
 from rashomon.harness.diagnosis.activity import ActivityReader, Change
-from rashomon.harness.history.events import FINAL_READS, SERVER_ROLE
-from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.workloads import WORKLOADS
 from tests.support.staged_runs import STEP_NS, Run
 

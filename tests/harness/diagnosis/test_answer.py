@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.history.counts import FAULTS, Counts
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
-from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.checked_models import decided_model
 from rashomon.harness.diagnosis.consistency import TableBuilder, tables_of_runs
-from rashomon.harness.history.counts import FAULTS, Counts
 from rashomon.harness.outcome import ExecutedRun
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.run_directory import read_run_directory

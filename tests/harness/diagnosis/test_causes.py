@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.check import check
+from rashomon.checking.checkers.check import check
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
-from rashomon.harness.history.operations import pair_events
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster, http_request
 
 OLD = 1_000_020

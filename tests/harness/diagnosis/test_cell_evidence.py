@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
-from rashomon.harness.checkers.run.liveness import observation
+from rashomon.checking.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history import counts
+from rashomon.checking.history.counts import Counts
 from rashomon.harness.diagnosis.cell_evidence import gaps_of
-from rashomon.harness.history import counts
-from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.harness.diagnosis.test_held_rules import FOLLOWER, LEADER, finished, outage
 from tests.support.consistency_tables import cell_of, table_of

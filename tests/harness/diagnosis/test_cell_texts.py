@@ -3,11 +3,11 @@
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
+from rashomon.checking.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
+from rashomon.checking.history import counts
+from rashomon.checking.history.counts import Counts
 from rashomon.harness.diagnosis.cell_evidence import count_passed, faults_in_plural, format_size
 from rashomon.harness.diagnosis.consistency import TableBuilder
-from rashomon.harness.history import counts
-from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.support.consistency_tables import cell_of, table_of, tally_of
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES

@@ -9,12 +9,12 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.checking.history import counts
+from rashomon.checking.history.counts import Counts
 from rashomon.cli.output.consistency import print_consistency
 from rashomon.harness.diagnosis.consistency import TableBuilder, consistency_as_json, tables_of_runs
 from rashomon.harness.diagnosis.fault_kinds import USUAL_KINDS
 from rashomon.harness.diagnosis.held_rules import RULE_BY_NAME
-from rashomon.harness.history import counts
-from rashomon.harness.history.counts import Counts
 from rashomon.harness.report.job_summary import JobSummary
 from rashomon.harness.report.render import environment
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
-from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.history.counts import CountedKind, FaultRow
+from rashomon.checking.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history.counts import CountedKind, FaultRow
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.render import render
 from rashomon.harness.run_result import RunResult

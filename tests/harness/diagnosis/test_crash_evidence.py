@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult, Finding, KeptFiles, MessageExplanation, ReplicaExit
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import console
-from rashomon.harness.checkers.result import CheckResult, Finding, KeptFiles, MessageExplanation, ReplicaExit
 from rashomon.harness.clusters.disks import restart_files
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.systems.place import Programs
 from rashomon.secrets.redact import reread_environment
 

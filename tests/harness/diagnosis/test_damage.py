@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.guarantees import INVARIANTS_HOLD, RESULTS_CORRECT, TRANSACTIONS_ISOLATED
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
-from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
+from rashomon.checking.checkers.guarantees import INVARIANTS_HOLD, RESULTS_CORRECT, TRANSACTIONS_ISOLATED
+from rashomon.checking.checkers.result import CheckResult, Finding, MessageExplanation
+from rashomon.checking.checkers.run.conditions import WAITED_FOR_DATA
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.guarantees import find_damage, violated_guarantees
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import Damage
 from rashomon.harness.systems.death import describe_death
 from tests.support.specs import spec_of

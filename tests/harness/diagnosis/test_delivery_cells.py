@@ -2,7 +2,7 @@
 
 import pytest
 
-from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
+from rashomon.checking.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
 from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED
 from tests.support.staged_runs import WRITES, Run
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from rashomon.checking.history.trace import DROPPED
 from rashomon.harness.diagnosis.explanation.findings import ElementFields
-from rashomon.harness.history.trace import DROPPED
 from tests.support.timed_trace import TimedTrace, ns, operation, times
 
 ADD = operation(1, 2, "n1", "add", 157)

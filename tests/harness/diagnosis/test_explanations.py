@@ -11,9 +11,9 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.models.eventual_counter.model import EventualCounter
+from rashomon.checking.history.message_bodies import describe_body
 from rashomon.cli.main import main
-from rashomon.harness.checkers.models.eventual_counter.model import EventualCounter
-from rashomon.harness.history.message_bodies import describe_body
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.narration.story import read_story, story_of_finding
 from rashomon.harness.report.page import report_page

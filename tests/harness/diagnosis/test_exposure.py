@@ -2,15 +2,15 @@
 
 import pytest
 
-from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
-from rashomon.harness.checkers.run.liveness import observation
+from rashomon.checking.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history import counts
+from rashomon.checking.history.counts import CountedKind
+from rashomon.checking.history.faults import PowerReach
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.activity import Activity, Change, Source
 from rashomon.harness.diagnosis.count_table import count_run
 from rashomon.harness.diagnosis.exposure import Exposure
-from rashomon.harness.history import counts
-from rashomon.harness.history.counts import CountedKind
-from rashomon.harness.history.faults import PowerReach
 from rashomon.harness.systems.by_name import make_system
 from tests.support.specs import spec_of
 from tests.support.timed_trace import fault, ns

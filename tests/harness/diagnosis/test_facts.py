@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
+from rashomon.checking.checkers.anomalies import IGNORED_ON_MISSING_KEY
+from rashomon.checking.checkers.result import CheckResult, Finding, Omission, ReplicaExit
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.report.parse_results import parse_results
 

@@ -3,11 +3,11 @@
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
+from rashomon.checking.history.crash_files import CrashFiles, FileValues, ReplicaValues
+from rashomon.common.crash_points import HeldCall
 from rashomon.faults.processes import STILL_STARTING
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
-from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
-from rashomon.harness.history.crash_files import CrashFiles, FileValues, ReplicaValues
 from tests.support.timed_trace import fault, ns
 
 ERROR = "error: cannot read data/wal.db"

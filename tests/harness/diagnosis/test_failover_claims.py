@@ -7,8 +7,8 @@ from datetime import datetime
 
 import pytest
 
+from rashomon.checking.checkers.run.availability import Availability
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.report.page import key_figures
 from rashomon.harness.runs.results import RunRecord
 from tests.support.staged_runs import with_data

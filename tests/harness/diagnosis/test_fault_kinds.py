@@ -11,7 +11,7 @@ from rashomon.harness.diagnosis.fault_kinds import (
     planned_kinds,
     stops_all,
 )
-from tests.harness.explore.test_real_steps import COMMIT, spec_of
+from tests.search.test_real_steps import COMMIT, spec_of
 from tests.support.timed_trace import fault, ns
 
 KIND_BY_FAULT = {

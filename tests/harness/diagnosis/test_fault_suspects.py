@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.diagnosis.guarantees import find_damage
-from rashomon.harness.history.faults import find_injections
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster
 from tests.support.specs import spec_of
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.checkers.run.final_reads import LAST_ROUND, REPEATING, STOPPED_WAITING
+from rashomon.checking.checkers.run.liveness import SILENT, observation
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, STOPPED_WAITING
-from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.outcome import check_set_aside
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES, Run, with_data
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.client_observations import (
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.client_observations import (
     POSSIBLE_LEADERS,
     contacted_replicas,
     found_apart,
@@ -17,11 +17,9 @@ from rashomon.harness.checkers.run.client_observations import (
     requests_sent,
     shared_state,
 )
-from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
-from rashomon.harness.checkers.run.liveness import SILENT, observation
-from rashomon.harness.diagnosis import guarantees as guarantees_module
-from rashomon.harness.diagnosis.held_rules import RULES, explain_shortfall
-from rashomon.harness.history.counts import (
+from rashomon.checking.checkers.run.final_reads import STOPPED_WAITING
+from rashomon.checking.checkers.run.liveness import SILENT, observation
+from rashomon.checking.history.counts import (
     LASTING_OVERWRITES,
     LEADER_HITS,
     MISSED_WRITES,
@@ -29,7 +27,9 @@ from rashomon.harness.history.counts import (
     TOTAL_OUTAGES,
     WRITES_DURING,
 )
-from rashomon.harness.history.faults import EXITED
+from rashomon.checking.history.faults import EXITED
+from rashomon.harness.diagnosis import guarantees as guarantees_module
+from rashomon.harness.diagnosis.held_rules import RULES, explain_shortfall
 from tests.support.consistency_tables import cell_of, table_of
 from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, WRITES, Run, with_data
 

@@ -6,26 +6,26 @@ from unittest.mock import Mock
 
 import pytest
 
-from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.checkers.guarantees import (
+from rashomon.checking.checkers.checker import run_checker
+from rashomon.checking.checkers.guarantees import (
     ASSERTIONS_HOLD,
     INVARIANTS_HOLD,
     LIMITS_MET,
     RESULTS_CORRECT,
     TRANSACTIONS_ISOLATED,
 )
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.conditions import (
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.conditions import (
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
     OPERATIONS_WORKED,
     WORKS_AGAIN,
     condition_event,
 )
-from rashomon.harness.checkers.run.liveness import SILENT, observation
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.staleness import Staleness
+from rashomon.checking.checkers.run.liveness import SILENT, observation
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.staleness import Staleness
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from tests.support.specs import spec_of
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES, Run, with_data

@@ -12,25 +12,25 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from rashomon.cli.main import main
-from rashomon.harness.campaign.checks import check_options, checker_names, checkers_of_values, make_checkers
-from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
-from rashomon.harness.checkers.run.conditions import (
+from rashomon.checking.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
+from rashomon.checking.checkers.run.conditions import (
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
     Circumstances,
     condition_event,
     decide,
 )
-from rashomon.harness.checkers.run.final_reads import LAST_ROUND, STOPPED_WAITING
+from rashomon.checking.checkers.run.final_reads import LAST_ROUND, STOPPED_WAITING
+from rashomon.checking.history.events import FINAL_READS
+from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
+from rashomon.harness.campaign.checks import check_options, checker_names, checkers_of_values, make_checkers
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.symptoms import covers
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.runs.run import _Run
 from rashomon.harness.spec.accept import Symptom
 from tests.harness.diagnosis.test_acceptance import case_of, kill, nanoseconds, operation, read, statuses, write

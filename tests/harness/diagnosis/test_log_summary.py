@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.diagnosis.log_summary import describe_stall_from_logs, is_warning, new_warnings
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.summary import warning_sentences
 from tests.support.snapshots import wording
 

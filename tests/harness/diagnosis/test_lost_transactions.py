@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.checkers.run.final_reads import LAST_ROUND
-from rashomon.harness.checkers.run.liveness import observation
+from rashomon.checking.checkers.run.final_reads import LAST_ROUND
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.history.events import FINAL_READS
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
-from rashomon.harness.history.events import FINAL_READS
-from rashomon.harness.history.faults import find_injections
 from tests.support.sql_histories import APPEND, READ, checked
 from tests.support.staged_runs import Run
 

@@ -10,22 +10,20 @@ from datetime import UTC, datetime
 
 import pytest
 
+from rashomon.checking.checkers import result as result_module
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.liveness import DIED, observation
+from rashomon.checking.history.faults import find_injections
 from rashomon.cli.explore_real import _job_summary
 from rashomon.cli.output.real_progress import describe_finding
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.checkers import result as result_module
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.diagnosis import causes
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.guarantees import find_damage
-from rashomon.harness.explore.real.earlier_formats import result_of
-from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report import make_report
 from rashomon.harness.report.headline import read_shown_findings
 from rashomon.harness.report.junit import case_of_run
@@ -33,6 +31,8 @@ from rashomon.harness.report.run_directory import RunDirectory, read_results, re
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.search.real.earlier_formats import result_of
+from rashomon.search.real.subject import load_entry
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster
 from tests.support.specs import spec_of
 from tests.support.sql_histories import checked, lost_update

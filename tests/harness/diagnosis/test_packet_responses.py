@@ -2,9 +2,9 @@
 
 import pytest
 
+from rashomon.checking.history.operations import HistoryOperation
 from rashomon.harness.diagnosis.explanation.packets.excerpts import response_to
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import Response
-from rashomon.harness.history.operations import HistoryOperation
 from tests.support.packet_runs import streams
 
 

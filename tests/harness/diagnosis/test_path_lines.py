@@ -3,9 +3,9 @@
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.crash_files import CrashFiles, FileValues, ReplicaValues
 from rashomon.harness.diagnosis.explanation.recorded_findings import explain_missed_write
 from rashomon.harness.diagnosis.explanation.stored_value import describe_stored_value
-from rashomon.harness.history.crash_files import CrashFiles, FileValues, ReplicaValues
 from tests.support.packet_runs import KEY, NEW, OLD, OTHER, ms
 from tests.support.write_paths import MissedRun
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from rashomon.checking.history.operations import FINAL
 from rashomon.harness.diagnosis.explanation import path_rules as rules
 from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
-from rashomon.harness.history.operations import FINAL
 from tests.support.packet_runs import KEY, NEW, OLD, OTHER, ms
 from tests.support.write_paths import MissedRun
 

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.check import check
-from rashomon.harness.checkers.diagnosis import Diagnosis, FindingCause
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
+from rashomon.checking.checkers.check import check
+from rashomon.checking.checkers.diagnosis import Diagnosis, FindingCause
+from rashomon.checking.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
-from rashomon.harness.history.faults import find_injections
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster
 from tests.support.specs import spec_of
 

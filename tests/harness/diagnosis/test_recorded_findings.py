@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, Omission
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.result import CheckResult, Finding, MessageExplanation, Omission
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.diagnosis.explanation.findings import explain_with_recording
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster, RecordingExplainer
-from rashomon.harness.history.operations import pair_events
 from tests.support.packet_runs import KEY, NEW, OLD, OTHER, PacketRun, ms
 from tests.support.recorded_traffic import ADDRESSES, REPLICAS
 from tests.support.write_paths import MissedRun

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from rashomon.harness.checkers.result import MessageExplanation
+from rashomon.checking.checkers.result import MessageExplanation
 from rashomon.harness.diagnosis.explanation.repeated_writes import explain_repeated_write, forwarded_twice
 from tests.support.packet_runs import KEY, NEW, PacketRun, ms
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP
+from rashomon.checking.history.events import FINAL_READS, HARNESS
 from rashomon.harness.diagnosis.fault_timeline import (
     Note,
     RoleInterval,
@@ -14,7 +15,6 @@ from rashomon.harness.diagnosis.fault_timeline import (
     read_roles,
     replica_order,
 )
-from rashomon.harness.history.events import FINAL_READS, HARNESS
 from tests.support.timed_trace import fault, ns
 
 THREE = ["n1", "n2", "n3"]

@@ -7,12 +7,12 @@ from itertools import product
 
 import pytest
 
-from rashomon.harness.checkers.guarantees import GUARANTEES
+from rashomon.checking.checkers.guarantees import GUARANTEES
+from rashomon.checking.history.counts import Counts
+from rashomon.checking.history.sql_levels import SQL_LEVELS
 from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.fault_kinds import FAULT_KINDS
 from rashomon.harness.diagnosis.held_rules import RULES
-from rashomon.harness.history.counts import Counts
-from rashomon.harness.history.sql_levels import SQL_LEVELS
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES
 
 ISOLATED = "transactions are isolated"

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.diagnosis import Diagnosis, FindingCause
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.diagnosis import Diagnosis, FindingCause
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.request_steps import TriedStep
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings, name_confirmed_step
-from rashomon.harness.history.request_steps import TriedStep
-from tests.harness.explore.test_real_steps import COMMIT, LOST, injection, spec_of
+from tests.search.test_real_steps import COMMIT, LOST, injection, spec_of
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rashomon.harness.checkers.result import Finding, MessageExplanation, Omission
+from rashomon.checking.checkers.result import Finding, MessageExplanation, Omission
 from rashomon.harness.diagnosis.record import FaultSuspects
 from tests.support.timed_trace import fault, ns
 

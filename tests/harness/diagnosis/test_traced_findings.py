@@ -2,12 +2,12 @@
 
 import pytest
 
-from rashomon.harness.checkers.models.eventual_counter.model import EventualCounter
-from rashomon.harness.checkers.models.eventual_set.model import EventualSet
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission
+from rashomon.checking.checkers.models.eventual_counter.model import EventualCounter
+from rashomon.checking.checkers.models.eventual_set.model import EventualSet
+from rashomon.checking.checkers.result import CheckResult, Finding, Omission
+from rashomon.checking.history.operations import FINAL, pair_events
+from rashomon.checking.history.trace import DROPPED
 from rashomon.harness.diagnosis.explanation.findings import explain_findings
-from rashomon.harness.history.operations import FINAL, pair_events
-from rashomon.harness.history.trace import DROPPED
 from tests.support.timed_trace import TimedTrace, ns
 
 SILENCE = "n2 answered p1's read from its own state: it received no message in between."

@@ -2,7 +2,8 @@
 
 import pytest
 
-from rashomon.harness.checkers.result import TracedMessage
+from rashomon.checking.checkers.result import TracedMessage
+from rashomon.checking.history.trace import DROPPED
 from rashomon.harness.diagnosis.explanation import proof_messages
 from rashomon.harness.diagnosis.explanation.proof_messages import (
     end_ns,
@@ -13,7 +14,6 @@ from rashomon.harness.diagnosis.explanation.proof_messages import (
     shown_for,
     written_values,
 )
-from rashomon.harness.history.trace import DROPPED
 from tests.support.timed_trace import TimedTrace, fault, ns, operation, times
 
 

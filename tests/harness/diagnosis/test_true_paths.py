@@ -12,13 +12,13 @@ from collections import Counter
 
 import pytest
 
-from rashomon.harness.checkers.check import check
+from rashomon.checking.checkers.check import check
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.operations import pair_events, successes_of
 from rashomon.harness.diagnosis.explanation.findings import explain_with_recording
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.diagnosis.explanation.traffic import Traffic
 from rashomon.harness.diagnosis.facts import with_facts
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import pair_events, successes_of
 from rashomon.harness.workloads import make_workload
 from rashomon.simulation.simulator.run import simulate
 from tests.support.recorded_traffic import PASSED, REPLICAS, Wire, http_request

@@ -8,11 +8,11 @@ import zlib
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.log_lines import LogLine
-from rashomon.harness.history.operations import pair_events
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.proof_logs import lines_of_proof, with_exceptions_on_one_line

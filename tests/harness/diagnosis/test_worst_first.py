@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.invariants import ReportedViolations
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.invariants import ReportedViolations
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.run_result import Damage, RunGuarantees, RunResult
 from tests.support.staged_runs import READS, WRITES

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from rashomon.harness.checkers.result import Finding, Omission
+from rashomon.checking.checkers.result import Finding, Omission
 from rashomon.harness.diagnosis.explanation.written_values import MissedWrite, WrittenValues
 from tests.support.timed_trace import ns, operation
 

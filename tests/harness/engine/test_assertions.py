@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.assertions import Assertions
+from rashomon.common.errors import BadInput
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.engine.assertions import check_assertions, run_command
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.assertion import Assertion, place_of
 from rashomon.harness.systems.by_name import make_system
 from tests.support.tiers import first_is_fast

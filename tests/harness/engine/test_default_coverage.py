@@ -7,11 +7,11 @@ import threading
 import pytest
 import yaml
 
+from rashomon.checking.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.diagnosis.fault_kinds import CRASH, NETWORK, NO_FAULT
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.run import run_quietly
 from rashomon.node.protocol import Outcome
 from tests.support.broken_stores import Correct

@@ -7,15 +7,15 @@ from inline_snapshot import snapshot
 from pydantic import Field
 
 from rashomon import check
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.checkers.isolation.durability import find_missing_writes
+from rashomon.checking.checkers.run.conditions import DATA_SEEN_AGAIN, recorded_conditions
+from rashomon.checking.checkers.run.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.checking.checkers.run.liveness import SILENT, observation
+from rashomon.checking.history.events import FINAL_READS, HARNESS
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.durability import find_missing_writes
-from rashomon.harness.checkers.run.conditions import DATA_SEEN_AGAIN, recorded_conditions
-from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.checkers.run.liveness import SILENT, observation
-from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from rashomon.simulation.explore.simulate_and_check import FindingKind

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.events import HistoryWriter
+from rashomon.checking.history.validate import validate
+from rashomon.common.errors import BadInput
 from rashomon.faults import membership
 from rashomon.faults.cluster import ClusterError, Link, Mode
 from rashomon.faults.fault import RunContext
 from rashomon.harness.engine import injector, live_cluster
 from rashomon.harness.engine.live_cluster import FaultFailed, LiveCluster, NoLeader
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.history.validate import validate
 from tests.support.fake_cluster import FakeCluster
 
 

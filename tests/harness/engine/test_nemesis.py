@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.events import Event, HistoryWriter, read_history
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.validate import validate
 from rashomon.faults.cluster import Link, Mode
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS, Nemesis
 from rashomon.harness.engine.runtime import ThreadRuntime
-from rashomon.harness.history.events import Event, HistoryWriter, read_history
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.validate import validate
 from rashomon.harness.spec.run import FaultChoice, FaultStream, NemesisSpec
 from tests.support.fake_cluster import FakeCluster
 from tests.support.snapshots import wording

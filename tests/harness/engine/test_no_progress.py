@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import Limits
 from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
-from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.processes import Processes

@@ -7,12 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.checking.history.events import HistoryWriter
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.opening import Opening
 from rashomon.harness.engine.phase_inputs import PhaseEnvironment
 from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.engine.runtime import ThreadRuntime
-from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.workloads import make_workload
 from rashomon.node.protocol import Outcome
 from tests.support.specs import spec_of

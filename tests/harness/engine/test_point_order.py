@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from rashomon.harness.crash_points import PassedPoint
+from rashomon.common.crash_points import PassedPoint
 from rashomon.harness.engine.point_triggers import PointOrder
 
 LOG = ["write log", "sync log"]

@@ -10,11 +10,11 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon import check
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
+from rashomon.checking.checkers.run.final_reads import final_reads_begin
+from rashomon.checking.history.events import SavedHistory
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
-from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.engine.recovery.evidence import _spread_over_batches
-from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import CheckOptions, run_checker
+from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.scenario import ScenarioChecker
+from rashomon.checking.history.events import Event
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.validate import check_case
-from rashomon.harness.checkers.checker import CheckOptions, run_checker
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.scenario import ScenarioChecker
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import Event
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import message_matches, wording

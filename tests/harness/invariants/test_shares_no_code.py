@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers import models
 from rashomon.harness import invariants
-from rashomon.harness.checkers import models
 from rashomon.harness.workloads.register import Register
 from rashomon.node.machine import Executed
 from rashomon.node.machines.counter import Counter

@@ -11,8 +11,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.events import WORK_OVER, harness_event
 from rashomon.cli.main import main
-from rashomon.harness.history.events import WORK_OVER, harness_event
 from rashomon.harness.report.comparison.page import (
     ComparedStep,
     align,

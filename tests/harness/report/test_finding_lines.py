@@ -11,10 +11,10 @@ from xml.etree import ElementTree
 
 import pytest
 
+from rashomon.checking.checkers.result import CheckResult, Finding
 from rashomon.cli.check import _print_result
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
-from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.report import make_report
 from rashomon.harness.report.narration.narrator import Narrator
 from rashomon.harness.run_result import RunResult

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operation_errors import connect_failure
 from rashomon.faults.processes import STILL_STARTING
-from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operation_errors import connect_failure
 from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.files import locked, write_atomically
+from rashomon.common.files import locked, write_atomically
 from rashomon.harness.report import index, write_index
 from tests.support.stored_results import StoredResults, backdate
 

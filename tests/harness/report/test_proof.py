@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.checking.checkers.result import CheckResult, Finding, Omission
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page import report_page, setup_rows
 from rashomon.harness.report.parse_results import parse_results

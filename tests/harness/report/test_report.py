@@ -15,8 +15,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import RecordedInjection, find_injections
 from rashomon.harness.diagnosis.fault_timeline import read_notes, read_roles
-from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report import write_report
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import report_page

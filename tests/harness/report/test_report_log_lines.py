@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.clusters.hosts.docker.engine import save_log
 from rashomon.harness.diagnosis.log_lines import read_log_lines
 from rashomon.harness.engine.monitor import Sample, append_samples, log_samples, sample_log_sizes
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import write_report
 from rashomon.harness.report.page import Entry, merge_with_events
 from rashomon.harness.systems.log_text import readable

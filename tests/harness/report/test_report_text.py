@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.history.values import visible
+from rashomon.common.text import visible
 from rashomon.harness.report import text
 
 

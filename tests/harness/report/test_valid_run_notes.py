@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import CheckResult, Finding
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
-from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.report import make_report
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.results import RunRecord, write_results

@@ -19,16 +19,16 @@ import pytest
 
 import rashomon
 from rashomon import BadInput, CampaignResults, CheckResult, Finding, MissingAbility, RunFailed
+from rashomon.api.campaigns import load_cases, make_overrides
+from rashomon.checking.checkers.text.maelstrom_gaps import MaelstromGap
+from rashomon.common.errors import ServersDidNotStart
+from rashomon.common.yaml_document import DocumentError
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.api.campaigns import load_cases, make_overrides
-from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
-from rashomon.harness.errors import ServersDidNotStart
 from rashomon.harness.runner.calls import call
 from rashomon.harness.runner.codec import Codec, MalformedData
 from rashomon.harness.runner.invocation import decode_outcome, encode_call, execute_call
 from rashomon.harness.runner.messages import MessageKind, send
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.yaml_document import DocumentError
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 
-from rashomon.harness.errors import RunFailed
+from rashomon.common.errors import RunFailed
 from rashomon.harness.runs.archive import pack_run, unpack_run
 
 

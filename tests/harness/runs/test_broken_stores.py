@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.checking.checkers.result import worst
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.result import worst
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.simulation.simulator.run import simulate
 from tests.support.broken_stores import (

@@ -82,7 +82,7 @@ def test_a_missing_ability_makes_every_case_an_error(start, monkeypatch):
     def reject(cases):
         raise rashomon.MissingAbility("strace is missing")
 
-    for module in ("cli.run", "harness.api.machine"):
+    for module in ("cli.run", "api.machine"):
         monkeypatch.setattr(f"rashomon.{module}.check_requirements", reject)
     assert start() == 4 and not SUMMARY.exists()
     assert ["strace is missing" in problem for problem in problems()] == [True] * 3

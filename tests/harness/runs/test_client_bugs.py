@@ -7,14 +7,14 @@ from collections.abc import Sequence
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import Checker, CheckOptions
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.client_errors import ClientErrors
+from rashomon.checking.checkers.run.liveness import DIED, STALLED, observation
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.operation_errors import ENDED
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.liveness import DIED, STALLED, observation
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.operation_errors import ENDED
-from rashomon.harness.history.operations import pair_events
 from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 

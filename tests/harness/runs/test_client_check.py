@@ -12,15 +12,15 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.linearizable import Linearizable
 from rashomon.cli.main import main
+from rashomon.common.errors import NOTICES, RunFailed
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.errors import NOTICES, RunFailed
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.runs.client_check import ClientCheck
-from tests.harness.checkers.test_client_errors import DOUBT, checked, found
+from tests.checking.checkers.test_client_errors import DOUBT, checked, found
 from tests.harness.diagnosis.test_acceptance import case_of, read, write
 from tests.support import styled_store
 from tests.support.snapshots import wording

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.run.client_errors import ClientErrors
 from rashomon.harness.report.page import client_advice
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import client_probes as module

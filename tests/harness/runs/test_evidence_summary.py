@@ -7,8 +7,8 @@ from typing import Any
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.fault_catalog import FAULTS, fault_traits
-from rashomon.harness.history.events import Event
+from rashomon.checking.history.events import Event
+from rashomon.common.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.runs.results import (
     CRASH,
     LEADER,

@@ -17,7 +17,7 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.runs.replay import compare_runs, read_spec, verify_custom_code
 from rashomon.harness.spec.run import FORMAT, CodeFile, NemesisSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY

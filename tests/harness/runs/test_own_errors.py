@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.models.register import Register
+from rashomon.checking.checkers.run.conditions import CALLS_WORKED, condition_event
 from rashomon.harness.campaign.checks import run_checkers
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.checkers.run.conditions import CALLS_WORKED, condition_event
 from rashomon.harness.systems.own_errors import INTERRUPTED_CALL, PRIVATE_FILE_ERRORS, describe_own_error
 
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
-from rashomon.harness.errors import RunFailed
+from rashomon.common.errors import RunFailed
 from rashomon.harness.runs.parts import parts_of
 from rashomon.harness.runs.real_part import RealRunPart
 from rashomon.harness.runs.run import NoProgress, run

@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.fault_evidence import FaultsChecker
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.operations import count_operations
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
+from rashomon.common.errors import RunFailed
 from rashomon.harness.campaign.checks import check_options, run_checkers
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.results import RunRecord, count_faults, write_results
 from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of

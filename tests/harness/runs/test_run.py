@@ -16,12 +16,12 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.events import FINAL_READS, WORK_OVER, read_history
+from rashomon.checking.history.operation_errors import ENDED, OVERRUN
 from rashomon.cli.options import interruptible
 from rashomon.cli.replay import replay_run
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.engine.phases import Phases
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.events import FINAL_READS, WORK_OVER, read_history
-from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.runs.directories import check_results_writable, make_run_directory
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS

@@ -7,12 +7,12 @@ from collections import defaultdict
 
 import pytest
 
-from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.history.events import WORK_OVER, SavedHistory
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.checking.history.events import WORK_OVER, SavedHistory
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE, has_missed_chance
 from rashomon.harness.workloads import make_workload
+from rashomon.search.real.subject import load_entry
 from tests.support.specs import spec_of
 
 PINNED = {"concurrency": 6, "rate_per_second": 60, "mode": "pinned", "timeout_seconds": 0.5, "attempts": 1}

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.watched_triggers import contains
-from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec, Trigger
 from tests.support.snapshots import message_matches, wording
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for

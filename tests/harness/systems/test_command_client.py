@@ -14,12 +14,12 @@ from types import SimpleNamespace
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.checkers.text.client_advice import may_come_from_resending
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.text.client_advice import may_come_from_resending
 from rashomon.harness.engine.addressing import addressed_replica, recorder_of_clients
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.command import description
 from rashomon.harness.systems.executables import command_launcher, command_operations, command_processes

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import Link
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.file import ComposeFile, preview_compose_file, read_compose_file
 from rashomon.harness.systems.compose.format import Project
 from rashomon.secrets import redact

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.history.values import as_list
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.history.values import as_list
 from rashomon.harness.systems.compose.command import compose_command
 from rashomon.harness.systems.compose.format import ComposeService, Project, as_mapping
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_path
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.file import ComposeFile
 
 

@@ -14,11 +14,11 @@ from inline_snapshot import snapshot
 
 import rashomon
 from rashomon.cli.main import main
-from rashomon.harness import database_url
+from rashomon.common import database_url
+from rashomon.common.database_url import is_database_url, normalize, parse_url
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.case_names import matching_cases
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.database_url import is_database_url, normalize, parse_url
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import check_replayable
 from rashomon.harness.systems.by_name import make_system
 from rashomon.secrets.redact import redact_input

@@ -14,7 +14,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.executables.http_operations import HttpOperations
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem

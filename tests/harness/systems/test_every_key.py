@@ -23,6 +23,7 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import BaseModel
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.scripts import ScriptResult
 from rashomon.flows.har.reader import recording_of
 from rashomon.flows.phases import _plan
@@ -32,7 +33,6 @@ from rashomon.harness.campaign.unsent_operations import describe_unsent_operatio
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.assertions import fails_now, run_command
-from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.clients import ClientsSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.description import Description

@@ -16,8 +16,8 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.common.errors import EXIT_BAD_INPUT, BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.death import describe_death

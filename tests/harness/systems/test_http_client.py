@@ -9,7 +9,7 @@ import zlib
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.history.operation_errors import OperationError
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.harness.systems.executables import http_connection
 from tests.support.http_service import call, described, service, session_of
 

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.systems.executables import http_requests
 from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.hashed_secrets import redact_json

@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operation_errors import OperationError
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.common.errors import BadInput
 from rashomon.harness.systems.executables import http_pages
 from tests.support.http_service import call, described, service, session_of
 

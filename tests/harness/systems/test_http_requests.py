@@ -14,9 +14,9 @@ from urllib.parse import parse_qsl
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.flow_trials import PlannedRequest
+from rashomon.common.errors import BadInput
 from rashomon.flows.steps import StepFailed, StepSender, WrittenSteps
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.flow_trials import PlannedRequest
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.systems.executables import http_connection, http_operations, http_requests, templates
 from rashomon.harness.systems.executables.clients import Session

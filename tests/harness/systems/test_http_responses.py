@@ -8,9 +8,9 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.executables.http_requests import UserRequests
 from rashomon.harness.systems.external_client import OperationFormat

@@ -7,12 +7,12 @@ import random
 
 import pytest
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.partitions import Partition, PartitionOptions
 from rashomon.faults.targets import candidates_of, choose_targets
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.systems.external_loader import load_external_system
-from tests.harness.explore.test_real_search import (  # noqa: F401
+from rashomon.search.real.subject import load_entry
+from tests.search.test_real_search import (  # noqa: F401
     VALID,
     can_lose_power,
     faults_of,

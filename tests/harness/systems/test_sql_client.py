@@ -9,10 +9,10 @@ from contextlib import closing
 
 import pytest
 
+from rashomon.checking.history.sql_levels import level_of_key
+from rashomon.common.errors import BadInput
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.sql_levels import level_of_key
 from rashomon.harness.systems.executables.clients import Session
 from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.external_loader import load_external_system
@@ -21,7 +21,7 @@ from rashomon.node.protocol import Outcome
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_session import TABLES, Rejected, RolledBack, SqlSession, StatementResult
 from rashomon.systems.sql_statements import definitions, every_form, script_of, statements_of
-from tests.harness.explore.test_real_search import can_lose_power, search_of  # noqa: F401
+from tests.search.test_real_search import can_lose_power, search_of  # noqa: F401
 from tests.support.http_service import exchange
 from tests.support.sql_histories import LEVELS
 

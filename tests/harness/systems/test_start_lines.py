@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.load import describes_system, parse_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.commands import commands_of, without

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.history.operation_errors import NO_ROLLBACK
+from rashomon.checking.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.client_diagnosis import describe_unusable_operation
 from rashomon.harness.systems.executables.clients import Session, load_class

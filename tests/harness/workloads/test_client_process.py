@@ -10,8 +10,8 @@ from typing import Any
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.validate import validate
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.validate import validate
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.workloads.client_process import (

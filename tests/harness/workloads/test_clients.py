@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.events import Event, HistoryWriter, read_history
+from rashomon.checking.history.validate import validate
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.runtime import ThreadRuntime, drive
-from rashomon.harness.history.events import Event, HistoryWriter, read_history
-from rashomon.harness.history.validate import validate
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.builtin_replicas import HttpClient
 from rashomon.harness.systems.client import Connections, RequestId

@@ -8,16 +8,16 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import check
+from rashomon.checking.checkers.run.availability import measure
+from rashomon.checking.history.faults import find_injections
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults import client_pause
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.run.availability import measure
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.injector import FaultAttempt, Injector
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import make_fault
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.client_process import Wait
 from rashomon.harness.workloads.lock import Lock, LockOptions

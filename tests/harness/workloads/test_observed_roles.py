@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from rashomon.harness.history.new_responses import PresumedOutcome
+from rashomon.checking.history.new_responses import PresumedOutcome
 from rashomon.harness.workloads.observed_roles import ObservedRoles
 from rashomon.node.protocol import Outcome
 

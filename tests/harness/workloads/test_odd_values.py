@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.history.events import HistoryWriter, read_history
+from rashomon.checking.history.values import canonical
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.events import HistoryWriter, read_history
-from rashomon.harness.history.values import canonical
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.bank import Bank
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.isolation.of_runs import Isolation
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.validate import validate
+from rashomon.checking.checkers.bank import Bank
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.isolation.of_runs import Isolation
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.validate import validate
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.client_process import Send
 from rashomon.harness.workloads.workload import Memory, Workload

@@ -12,9 +12,9 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import ValidationError
 
+from rashomon.checking.checkers.check import check
+from rashomon.checking.checkers.text.client_advice import question_of_client
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
-from rashomon.harness.checkers.check import check
-from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.register import NEVER_WRITTEN, Register, RegisterOptions
 from rashomon.harness.workloads.workload import Memory, Workload

@@ -14,12 +14,12 @@ from annotated_types import Le, Lt
 from inline_snapshot import snapshot
 from pydantic import BaseModel
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.history.operations import HistoryOperation
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import FAULTS
-from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Memory, Workload, WorkloadTraits
 from rashomon.node.machines import MACHINES

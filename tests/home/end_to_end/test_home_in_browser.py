@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from rashomon.cli.campaign import run_campaign
+from rashomon.common.files import locked
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.locate import find_campaign
-from rashomon.harness.files import locked
 from rashomon.home.app import make_home_app
 from rashomon.node.server import Server, listen
 from tests.support.browser import BROWSERS, Browser, find_browser

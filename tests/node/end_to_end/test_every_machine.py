@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.checkers.models import MODELS
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import containers as make_containers
 from rashomon.harness.clusters.kinds import processes_behind_proxies

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.history.events import read_history
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.history.events import read_history
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.wired import require_networks
 

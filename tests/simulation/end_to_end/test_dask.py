@@ -21,11 +21,11 @@ from inline_snapshot import snapshot
 
 import rashomon
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.clusters.process_ids import identify, is_alive
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.dask_executor import DaskExecutor
-from rashomon.harness.explore.executor import describe_error
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.dask_executor import DaskExecutor
+from rashomon.search.executor import describe_error
 from rashomon.simulation.explore.exploration import Exploration
 from tests.simulation.explore.test_programs import write_campaign
 from tests.simulation.simulator.programs.support import needs_tracer

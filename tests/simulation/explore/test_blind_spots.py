@@ -9,7 +9,6 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import Field, model_validator
 
-from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Executed, Machine, Operation
 from rashomon.node.machines.kv import KeyValue
@@ -18,6 +17,7 @@ from rashomon.node.machines.write_once import WriteOnce
 from rashomon.node.protocol import Message, Outcome, ProtocolOptions, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft, RaftOptions
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.simulate_and_check import explore_run
 from rashomon.simulation.generate.option_values import describe_unrandomized_options, free_options

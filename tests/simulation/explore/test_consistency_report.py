@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.checking.history.counts import MISSED_WRITES, WRITES_DURING
 from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
-from rashomon.harness.history.counts import MISSED_WRITES, WRITES_DURING
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.explore.exploration import CaseResult
 from rashomon.simulation.explore.simulate_and_check import explore_run

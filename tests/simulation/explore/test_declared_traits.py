@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from rashomon import FaultTraits, ProtocolTraits, ProtocolVariant, TargetIsolation, WorkloadTraits
+from rashomon.common.errors import BadInput
+from rashomon.common.fault_catalog import fault_traits, recorded_fault_traits
 from rashomon.faults.links import Reset
 from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import fault_traits, recorded_fault_traits
 from rashomon.harness.runs.results import CRASH, NETWORK, summarize_evidence
 from rashomon.harness.spec.run import FaultStream, RunSpec, ScenarioFault
 from rashomon.harness.workloads.register import Register

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.common.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration, RunFunction
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.explore.summary import as_json

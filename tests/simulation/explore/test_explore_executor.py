@@ -14,10 +14,10 @@ from concurrent.futures import wait
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import RunFailed
 from rashomon.harness.clusters.process_ids import identify, is_alive
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.executor import LocalExecutor, describe_error
+from rashomon.search.budget import ExplorationBudget
+from rashomon.search.executor import LocalExecutor, describe_error
 from rashomon.simulation.explore.exploration import Exploration
 from tests.support import fake_runs, tasks
 from tests.support.snapshots import message_contains, wording
@@ -98,7 +98,7 @@ def test_an_exploration_whose_processes_all_die_is_ended() -> None:
 
 _PARENT = """
 import time
-from rashomon.harness.explore.executor import LocalExecutor
+from rashomon.search.executor import LocalExecutor
 from tests.support import tasks
 if __name__ == "__main__":
     with LocalExecutor(1, 60.0, tasks.own_pid) as executor:

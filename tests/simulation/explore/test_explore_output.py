@@ -10,7 +10,7 @@ from rich.console import Console
 
 from rashomon.cli.explore_simulated import describe_coverage, format_progress, live_view, print_summary
 from rashomon.cli.output.terminal import LiveDisplay
-from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore.coverage import Coverage
 from rashomon.simulation.explore.exploration import Exploration
 from tests.support import fake_runs

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.spec.simulation import SimulationSpec

@@ -13,10 +13,10 @@ from click.testing import CliRunner
 
 from rashomon.cli import explore_simulated as command
 from rashomon.cli.main import main
-from rashomon.harness.explore.saved_searches import read_searches
 from rashomon.home.catalog import read_exploration
 from rashomon.home.entry import ResultEntry
 from rashomon.home.overview import FindingTracker
+from rashomon.search.saved_searches import read_searches
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.resume import MAX_REGRESSION_SEEDS
 from rashomon.simulation.generate.run import GENERATOR_VERSION

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
-from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.history.operation_errors import OperationError
+from rashomon.checking.history.operation_errors import OperationError
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocol import Outcome
 from rashomon.node.registry import UnknownName

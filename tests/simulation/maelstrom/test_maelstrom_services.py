@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from rashomon import check
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.sequential import Sequential
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.sequential import Sequential
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from rashomon.simulation.maelstrom.services import make_services
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.history.operations import pair_events
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.history.operations import pair_events
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.protocols import PROTOCOLS

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.checking.history.operations import count_operations
 from rashomon.cli.main import main
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS

@@ -12,9 +12,9 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.common.errors import BadInput
 from rashomon.faults.fault import RunContext
 from rashomon.faults.processes import Kill
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec

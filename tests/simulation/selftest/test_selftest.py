@@ -16,11 +16,11 @@ from inline_snapshot import snapshot
 from rashomon.cli.catalog import describe_protocol
 from rashomon.cli.main import main
 from rashomon.cli.selftest import make_rows, selftest_simulated
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.node.bugs import all_bugs, bugs_of
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.search.budget import ExplorationBudget
 from rashomon.simulation.explore.exploration import DistinctFinding, RunFunction
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.generate.run import generate_run

@@ -20,13 +20,13 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.checking.history.events import read_history
+from rashomon.checking.history.trace import Trace
 from rashomon.cli.main import main
 from rashomon.cli.output import terminal
 from rashomon.cli.output.verdict import print_verdict
 from rashomon.cli.shrink import narrate_shrunk_run
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.events import read_history
-from rashomon.harness.history.trace import Trace
+from rashomon.common.errors import RunFailed
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.replay import read_spec

@@ -10,9 +10,9 @@ import random
 import pytest
 from rich.console import Console
 
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.checking.history.events import FINAL_READS
 from rashomon.cli.shrink import print_sizes
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.fault_catalog import FAULTS
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.validate import validate
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.validate import validate
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,

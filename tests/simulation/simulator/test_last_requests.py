@@ -9,7 +9,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import Outcome, Protocol, Request
-from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.checking.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.simulate_and_check import check_run
 from rashomon.simulation.generate.run import generate_run

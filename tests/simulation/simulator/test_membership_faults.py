@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.diagnosis.fault_timeline import read_roles
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support.snapshots import message_contains
 

@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.validate import validate
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.faults.cluster import NO_PACKET_FAULTS
 from rashomon.faults.fault import RunContext
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.engine.injector import MAX_HEALING_PROOF_SECONDS
 from rashomon.harness.engine.nemesis import Nemesis
-from rashomon.harness.fault_catalog import FAULTS
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.validate import validate
 from rashomon.harness.spec.run import FaultChoice, FaultStream, NemesisSpec
 from rashomon.node.clock import SkewableClock
 from rashomon.simulation.simulator.event_loop import SECOND, EventLoop

@@ -13,8 +13,8 @@ import pytest
 from click.testing import CliRunner
 
 from rashomon.cli.main import main
+from rashomon.common.errors import EXIT_RUN_FAILED, BadInput, RunFailed
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput, RunFailed
 from rashomon.node.bugs import all_bugs, with_bugs
 from rashomon.node.protocol import Outcome, Protocol
 from rashomon.node.protocol_checks import class_problem

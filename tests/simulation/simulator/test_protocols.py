@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.fault_catalog import FAULTS
+from rashomon.common.fault_catalog import FAULTS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS

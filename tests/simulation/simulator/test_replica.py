@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.trace import Trace
 from rashomon.faults.cluster import ClusterError, DiskState
-from rashomon.harness.history.trace import Trace
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.node.machine import Operation
 from rashomon.node.observations import IsMember

@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers import CHECKERS
+from rashomon.checking.checkers.checker import Limits
+from rashomon.checking.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
+from rashomon.checking.history.validate import validate
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
-from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.run import NoProgress
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Message, Protocol, Record, Request

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import CheckOptions
+from rashomon.checking.checkers.isolation.models import MODEL_OF
+from rashomon.checking.checkers.isolation.of_runs import Isolation, IsolationOptions
+from rashomon.checking.checkers.run.final_reads import final_reads_begin
+from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.isolation.of_runs import Isolation, IsolationOptions
-from rashomon.harness.checkers.run.final_reads import final_reads_begin
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.results import notes_in
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec

@@ -10,8 +10,8 @@ import yaml
 
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.start_files.discovery import discover
-from rashomon.start_files.procfile import read_start_lines
+from rashomon.init.start_files.discovery import discover
+from rashomon.init.start_files.procfile import read_start_lines
 from tests.support.start_lines import write_store
 from tests.support.wired import require_networks
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import SERVICE_PREFIX
 from rashomon.harness.clusters import failed_starts
@@ -34,7 +35,6 @@ from rashomon.harness.clusters.detached.kinds import (
 from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.secrets.redact import redact_for_processes
 

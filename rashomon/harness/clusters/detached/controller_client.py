@@ -23,12 +23,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, TypedDict
 
+from rashomon.common.errors import EXIT_BAD_INPUT, BadInput
+from rashomon.common.files import python_path, short_socket_path
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
-from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
-from rashomon.harness.files import python_path, short_socket_path
 
 SOCKET, STATE = "controller.sock", "faults.json"
 """The names of the controller's files in the cluster's directory."""

@@ -8,13 +8,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.traits import OptionsByName
 from rashomon.harness.clusters.detached.commands import Say, select_cluster
 from rashomon.harness.clusters.detached.controller_client import FaultSummary, NotDelivered, send_request
 from rashomon.harness.clusters.detached.kinds import DetachedKind
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
-from rashomon.harness.errors import BadInput
 
 _DELIVERY_SECONDS = 90.0
 """How long to retry while a controller is starting or exiting."""

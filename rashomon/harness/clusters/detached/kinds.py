@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from rashomon.common.text import counted
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.cleanup import remove_cluster
 from rashomon.harness.clusters.detached.controller_client import container_controller, start_controller
@@ -18,7 +19,6 @@ from rashomon.harness.clusters.process_ids import is_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records, waiting_lock
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.place import Place
-from rashomon.harness.text import counted
 
 _CONTROLLER_START_SECONDS = 180.0
 

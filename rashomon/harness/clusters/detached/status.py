@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.timing import wait_until
@@ -12,7 +13,6 @@ from rashomon.harness.clusters.detached.controller_client import FaultState, Fau
 from rashomon.harness.clusters.detached.kinds import DetachedKind, DetachedReplica, replica_state
 from rashomon.harness.clusters.leaders import current_leader
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.place import Place
 
 LEADER_SECONDS = 30.0

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.harness.clusters.call_connection import CallServers
-from rashomon.harness.fault_catalog import fault_traits
 
 _RECENT_SECONDS = 3.0
 """A program that keeps running for this long after a refused call is assumed to have fallen back to ordinary I/O."""

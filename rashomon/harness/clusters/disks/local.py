@@ -12,6 +12,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.history.crash_files import CrashFiles
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import list_first
 from rashomon.faults import timing
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
@@ -24,11 +27,8 @@ from rashomon.harness.clusters.disks.points import WatchedPoints, begin_watch
 from rashomon.harness.clusters.disks.reach import power_reach, replica_values
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.disks.survey import Loss, LostFile, ReplicaSurvey, ValueSearch
-from rashomon.harness.history.crash_files import CrashFiles
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.place import Programs
-from rashomon.harness.text import list_first
 from rashomon.secrets.redact import redact
 
 _MAX_LISTED = 5

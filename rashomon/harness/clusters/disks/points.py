@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from rashomon.common.crash_points import HeldCall, PassedPoint, digest_of
 from rashomon.harness.clusters.call_connection import CallServers
-from rashomon.harness.crash_points import HeldCall, PassedPoint, digest_of
 from rashomon.secrets.redact import redact
 
 

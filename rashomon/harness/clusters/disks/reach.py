@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from rashomon.checking.history.crash_files import FileValues, ReplicaValues
+from rashomon.checking.history.faults import PowerReach
 from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile
-from rashomon.harness.history.crash_files import FileValues, ReplicaValues
-from rashomon.harness.history.faults import PowerReach
 from rashomon.secrets.redact import redact
 
 _MIN_WRITES = 5

@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.common.text import list_first
 from rashomon.harness.clusters.disks.files import cache_directories, name_in_project
 from rashomon.harness.file_content import data_chunks
 from rashomon.harness.systems.place import Programs
-from rashomon.harness.text import list_first
 from rashomon.secrets.names import is_secret_name
 from rashomon.secrets.redact import redact, replace_known
 

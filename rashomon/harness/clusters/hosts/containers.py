@@ -20,6 +20,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import IO, Any, Protocol, runtime_checkable
 
+from rashomon.common.errors import NOTICES
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.faults.parallel import in_parallel
@@ -37,7 +38,6 @@ from rashomon.harness.clusters.hosts.docker.layout import (
 from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.clusters.machine_usage import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
-from rashomon.harness.errors import NOTICES
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System

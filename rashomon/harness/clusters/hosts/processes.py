@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.files import size_of_files
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.restarts import MAX_STOP_SECONDS
 from rashomon.harness.clusters import failed_starts, replica_processes
@@ -23,7 +24,6 @@ from rashomon.harness.clusters.executables.process_numbers import REPEATED_IDS
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
-from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS

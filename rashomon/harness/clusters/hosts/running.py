@@ -9,13 +9,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.errors import root_cause_message
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.proxy.address import split_address
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.forward import has_port
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
-from rashomon.harness.errors import root_cause_message
 from rashomon.harness.systems.system import Place, System
 
 _CONNECT_SECONDS = 5.0

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 
-from rashomon.harness.files import read_end
+from rashomon.common.files import read_end
 from rashomon.harness.systems.death import last_output_of
 from rashomon.secrets.redact import redact
 

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.interception import launcher
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.interception import Interception
 
 Definition = dict[str, Any]

@@ -12,6 +12,7 @@ from itertools import starmap
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.files import short_socket_path
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, FileDamage, UndoneEntry
@@ -22,7 +23,6 @@ from rashomon.harness.clusters.interception import launcher, project
 from rashomon.harness.clusters.interception.interceptor import SOCKET
 from rashomon.harness.clusters.interception.project import Definition
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
-from rashomon.harness.files import short_socket_path
 from rashomon.harness.systems.interception import Interception
 
 _CONNECT_SECONDS = 30.0

@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import NamedTuple
 
+from rashomon.common.text import join_names
 from rashomon.faults.cluster import CLEAR, CLIENT, NO_PACKET_FAULTS, Condition, Link, NetworkError, PacketFaults
 from rashomon.faults.services import every_link
 from rashomon.faults.toxiproxy import PROBE_SECONDS, ProxyAddress, read_proxies
@@ -29,7 +30,6 @@ from rashomon.harness.systems.compose.format import ComposeService, as_mapping
 from rashomon.harness.systems.compose.roles import Role, role_of
 from rashomon.harness.systems.place import HOST, Connect
 from rashomon.harness.systems.system import HARNESS
-from rashomon.harness.text import join_names
 
 _CLIENTS = {CLIENT: "198.18.0.1", HARNESS: "198.18.0.2"}
 """The addresses of the clients and the harness. They are from the benchmarking range (RFC 2544), which compose files do

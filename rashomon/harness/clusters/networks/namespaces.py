@@ -23,6 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from rashomon.common.files import python_path
 from rashomon.faults.cluster import (
     CLIENT,
     NO_PACKET_FAULTS,
@@ -42,7 +43,6 @@ from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.networks.wire_process import WireNetwork, inside_command
 from rashomon.harness.clusters.private_views.views import PrivateViews
 from rashomon.harness.clusters.recording import FinishRecording
-from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import Connect, Environment, ProgramEnded
 from rashomon.harness.systems.system import HARNESS, Place, Programs, System

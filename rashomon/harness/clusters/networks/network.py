@@ -22,6 +22,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
+from rashomon.common.errors import root_cause_message
 from rashomon.faults.cluster import (
     CLEAR,
     CLIENT,
@@ -36,7 +37,6 @@ from rashomon.faults.cluster import (
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.outside import OutsideUse, describe_blocked
 from rashomon.harness.clusters.recording import FinishRecording, record_in_replicas
-from rashomon.harness.errors import root_cause_message
 from rashomon.harness.systems.abilities import Controllable
 from rashomon.harness.systems.place import Connect, Environment
 from rashomon.harness.systems.system import Place, System

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.common.text import join_names, list_names
 from rashomon.harness.clusters.executables.outside_guard import CONNECTIONS
 from rashomon.harness.clusters.executables.outside_rules import OutsideConnection
-from rashomon.harness.text import join_names, list_names
 
 
 class OutsideUse(NamedTuple):

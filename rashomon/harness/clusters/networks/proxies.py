@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
+from rashomon.common.files import python_path
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, NetworkError, Ping, all_links
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
@@ -25,7 +26,6 @@ from rashomon.harness.clusters.executables.forward import has_port
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
 from rashomon.harness.clusters.machine_usage import describe_load, is_overloaded
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import HOST, Environment

@@ -10,8 +10,11 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
-from rashomon.harness.checkers.diagnosis import Behavior
-from rashomon.harness.checkers.run.client_observations import possible_leaders
+from rashomon.checking.checkers.diagnosis import Behavior
+from rashomon.checking.checkers.run.client_observations import possible_leaders
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operations import HistoryOperation
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, LOST_BEFORE, TAKEOVER
 from rashomon.harness.diagnosis.fault_kinds import (
     CRASH,
@@ -24,9 +27,6 @@ from rashomon.harness.diagnosis.fault_kinds import (
 from rashomon.harness.diagnosis.fault_timeline import cut_off_peers
 from rashomon.harness.diagnosis.record import RunEvidence
 from rashomon.harness.diagnosis.timeline import Promotion, Takeover
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operations import HistoryOperation
 
 _MAX_NOTICE_NS = 3_000_000_000
 """How much later than its first write the statuses of a busy machine may show a new leader."""

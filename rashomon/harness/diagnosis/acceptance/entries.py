@@ -10,8 +10,8 @@ from itertools import chain, count
 from operator import attrgetter
 from typing import Final
 
-from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
-from rashomon.harness.checkers.guarantees import (
+from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.checking.checkers.guarantees import (
     DELETES_KEPT,
     READS_CURRENT,
     REPLICAS_RECOVER,
@@ -19,10 +19,10 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import counted, join_names
 from rashomon.harness.diagnosis.symptoms import covers
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.accept import AcceptEntry, Symptom, accept_line
-from rashomon.harness.text import counted, join_names
 
 # The values of `Behavior.kind`. Each is also the key of its entry.
 LOST_BEFORE: Final = "lost_before"

@@ -10,20 +10,20 @@ from collections.abc import Callable, Sequence
 from copy import deepcopy
 from dataclasses import replace
 
+from rashomon.checking.checkers.checker import Checker, CheckOptions
+from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.checking.checkers.guarantees import DATA_GUARANTEES
+from rashomon.checking.checkers.models.model import Model
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.conditions import WAITED_FOR_DATA, Conditions, condition_event
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.events import Event
 from rashomon.harness.campaign.checks import checker_names, checkers_of_values, run_checkers
-from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
-from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
-from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA, Conditions, condition_event
-from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.entries import FINDING, covering_entry
 from rashomon.harness.diagnosis.acceptance.run import RunAcceptance, Statuses
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.record import diagnose
 from rashomon.harness.diagnosis.symptoms import symptom_of
-from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import RunSpec
 
 Explain = Callable[[Sequence[CheckResult]], list[CheckResult]]

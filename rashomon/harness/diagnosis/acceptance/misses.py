@@ -15,9 +15,9 @@ from heapq import nlargest
 from operator import attrgetter
 from typing import Any
 
-from rashomon.harness.history.functions import DELETE, READS, WRITES
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, end_of
-from rashomon.harness.history.values import canonical
+from rashomon.checking.history.functions import DELETE, READS, WRITES
+from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, end_of
+from rashomon.checking.history.values import canonical
 
 _PRESENT = "present"
 _known = attrgetter("known")

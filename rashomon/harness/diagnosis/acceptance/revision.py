@@ -15,7 +15,11 @@ from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.diagnosis import Behavior
+from rashomon.checking.checkers.diagnosis import Behavior
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.functions import READS
+from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, end_of
+from rashomon.checking.history.values import canonical
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption
 from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, STALE, TAKEOVER, UNACKNOWLEDGED, accepting_entry
 from rashomon.harness.diagnosis.acceptance.misses import (
@@ -26,10 +30,6 @@ from rashomon.harness.diagnosis.acceptance.misses import (
     register_cells,
     steps_of,
 )
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, end_of
-from rashomon.harness.history.values import canonical
 from rashomon.harness.spec.accept import AcceptEntry
 
 _USUAL_LOSS_SECONDS = 1.5

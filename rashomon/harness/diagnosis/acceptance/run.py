@@ -8,10 +8,9 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
-from rashomon.harness.campaign.checks import checker_names, checkers_of_values
-from rashomon.harness.checkers.anomalies import UNACKNOWLEDGED_WRITE_LOST
-from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
-from rashomon.harness.checkers.guarantees import (
+from rashomon.checking.checkers.anomalies import UNACKNOWLEDGED_WRITE_LOST
+from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.checking.checkers.guarantees import (
     DELETES_KEPT,
     READS_CURRENT,
     REPLICAS_RECOVER,
@@ -19,9 +18,14 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     guarantee_of,
 )
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.liveness import NO_PROGRESS
-from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.checkers.run.liveness import NO_PROGRESS
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.events import BadHistory, Event
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operations import HistoryOperation, grouped, in_call_order, pair_events
+from rashomon.harness.campaign.checks import checker_names, checkers_of_values
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption, find_disruptions
 from rashomon.harness.diagnosis.acceptance.entries import (
     FAILED_START,
@@ -36,10 +40,6 @@ from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_
 from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, kinds_of_injections
 from rashomon.harness.diagnosis.record import RunEvidence
-from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation, grouped, in_call_order, pair_events
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads

@@ -9,17 +9,17 @@ from itertools import pairwise
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from rashomon.checking.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import RecordedInjection, describe_undoing
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import counted, list_names
 from rashomon.faults.processes import STILL_STARTING
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, PLACE_MARK
 from rashomon.harness.diagnosis.facts import map_findings
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import RecordedInjection, describe_undoing
-from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.systems.log_text import readable
-from rashomon.harness.text import counted, list_names
 
 _MAX_LISTED = 3
 _MIN_MESSAGE_WORDS = 2

@@ -24,9 +24,9 @@ from functools import cached_property
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.models.eventual_counter.model import EventualCounter
-from rashomon.harness.checkers.models.eventual_set.model import EventualSet
-from rashomon.harness.checkers.result import (
+from rashomon.checking.checkers.models.eventual_counter.model import EventualCounter
+from rashomon.checking.checkers.models.eventual_set.model import EventualSet
+from rashomon.checking.checkers.result import (
     CheckResult,
     Finding,
     MessageExplanation,
@@ -34,7 +34,14 @@ from rashomon.harness.checkers.result import (
     TracedMessage,
     is_lasting_damage,
 )
-from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.maelstrom_messages import SERVICE_NAMES, ErrorCode, error_code
+from rashomon.checking.history.message_bodies import ENVELOPE_FIELDS, describe_json, words_in
+from rashomon.checking.history.operations import HistoryOperation, grouped, indexed, pair_events
+from rashomon.checking.history.trace import Step
+from rashomon.checking.history.values import canonical, is_array, plain_text
 from rashomon.harness.diagnosis.explanation import proof_messages
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, undelivered_before
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns, written_values
@@ -45,13 +52,6 @@ from rashomon.harness.diagnosis.explanation.recorded_findings import (
 )
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.diagnosis.facts import map_findings
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES, ErrorCode, error_code
-from rashomon.harness.history.message_bodies import ENVELOPE_FIELDS, describe_json, words_in
-from rashomon.harness.history.operations import HistoryOperation, grouped, indexed, pair_events
-from rashomon.harness.history.trace import Step
-from rashomon.harness.history.values import canonical, is_array, plain_text
 
 _MAX_FINDINGS = 10
 _MAX_OPERATIONS = 12

@@ -14,11 +14,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.message_bodies import payload
+from rashomon.common.text import counted, list_names
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.diagnosis.fault_timeline import replica_order
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.message_bodies import payload
-from rashomon.harness.text import counted, list_names
 
 _MAX_ATTEMPTS = 6
 

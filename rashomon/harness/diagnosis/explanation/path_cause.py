@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from rashomon.harness.checkers.result import TracedMessage
+from rashomon.checking.checkers.result import TracedMessage
 
 TOO_FEW_COPIES = "too few copies"
 NOT_RECEIVED = "not received"

@@ -10,7 +10,9 @@ from __future__ import annotations
 import math
 import sys
 
-from rashomon.harness.checkers.guarantees import READS_CURRENT, guarantee_of
+from rashomon.checking.checkers.guarantees import READS_CURRENT, guarantee_of
+from rashomon.checking.history.faults import AFTEREFFECT_NS
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
 from rashomon.harness.diagnosis.explanation.path_cause import (
     ELECTION,
@@ -26,8 +28,6 @@ from rashomon.harness.diagnosis.explanation.traffic import Stop, seconds
 from rashomon.harness.diagnosis.explanation.write_path import JUST_RESUMED_NS, WritePath
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, stops_all
 from rashomon.harness.diagnosis.fault_timeline import cutting_off, has_no_majority
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.faults import AFTEREFFECT_NS
 
 _END_NS = sys.maxsize
 """A time after the run, but before the infinite arrival time of a lost message."""

@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
+from rashomon.checking.history.formats.jepsen import is_transaction
+from rashomon.checking.history.message_bodies import describe_body, payload, words_in
+from rashomon.checking.history.operations import HistoryOperation
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, Traffic
-from rashomon.harness.history.formats.jepsen import is_transaction
-from rashomon.harness.history.message_bodies import describe_body, payload, words_in
-from rashomon.harness.history.operations import HistoryOperation
 
 _NUMBER = re.compile("[0-9]+")
 _MAX_EXCHANGES = 4

@@ -25,8 +25,16 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.result import Finding, MessageExplanation, is_lasting_damage
-from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
+from rashomon.checking.checkers.result import Finding, MessageExplanation, is_lasting_damage
+from rashomon.checking.checkers.run.conditions import REPLICA_BEHIND
+from rashomon.checking.history.events import Event, last_time
+from rashomon.checking.history.faults import describe_undoing, find_injections
+from rashomon.checking.history.functions import DELETE, READS
+from rashomon.checking.history.operations import HistoryOperation, indexed, pair_events
+from rashomon.checking.history.tracers import tracers_in
+from rashomon.checking.history.values import is_array, show
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import join_names
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.causes import find_cause
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, name_replicas
@@ -43,14 +51,6 @@ from rashomon.harness.diagnosis.explanation.written_values import MissedWrite, W
 from rashomon.harness.diagnosis.facts import MAY_MISS_A_CHANGE
 from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import Event, last_time
-from rashomon.harness.history.faults import describe_undoing, find_injections
-from rashomon.harness.history.functions import DELETE, READS
-from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
-from rashomon.harness.history.tracers import tracers_in
-from rashomon.harness.history.values import is_array, show
-from rashomon.harness.text import join_names
 
 _REPEATED_WRITES = (
     "appended twice",

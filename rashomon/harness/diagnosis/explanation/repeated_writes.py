@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from rashomon.harness.checkers.result import MessageExplanation, TracedMessage
+from rashomon.checking.checkers.result import MessageExplanation, TracedMessage
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.path_cause import REPEATED_REQUEST, FoundCause

@@ -14,16 +14,16 @@ from itertools import takewhile
 from operator import itemgetter
 from typing import NamedTuple
 
+from rashomon.checking.checkers.diagnosis import FindingCause
+from rashomon.checking.checkers.result import CheckResult, Finding
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.request_steps import TriedStep, find_steps, name_of
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import join_names
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.diagnosis import FindingCause
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.request_steps import TriedStep, find_steps, name_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS
 
 _OUTCOMES = {"ok": "acknowledged", "fail": "refused"}

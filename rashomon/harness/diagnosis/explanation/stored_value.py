@@ -1,4 +1,4 @@
-"""Says what the replicas' files had of a missed write when the replicas were killed. See `history/crash_files.py`.
+"""Says what the replicas' files had of a missed write when the replicas were killed. See `checking/history/crash_files.py`.
 
 A finding says that no file had the value, or that a file still had it, only if the search also finds the values that
 survived the kill, or if no data file had changed. The search reads text, Base64, hexadecimal, zlib and binary integers,
@@ -12,12 +12,12 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from rashomon.checking.history.crash_files import CrashFiles, FileValues
+from rashomon.checking.history.faults import RecordedInjection, describe_undoing
+from rashomon.checking.history.tracers import tracers_in
+from rashomon.common.text import list_first
 from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
-from rashomon.harness.history.crash_files import CrashFiles, FileValues
-from rashomon.harness.history.faults import RecordedInjection, describe_undoing
-from rashomon.harness.history.tracers import tracers_in
-from rashomon.harness.text import list_first
 
 _MIN_SURVIVORS = 2
 _MAX_LISTED = 2

@@ -8,13 +8,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.result import TracedMessage
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.deliveries import Delivery, Transit, follow_messages
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.message_bodies import abbreviate
-from rashomon.harness.history.responses import Responses
-from rashomon.harness.history.trace import DROPPED, Step
+from rashomon.checking.checkers.result import TracedMessage
+from rashomon.checking.history.deliveries import Delivery, Transit, follow_messages
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.message_bodies import abbreviate
+from rashomon.checking.history.responses import Responses
+from rashomon.checking.history.trace import DROPPED, Step
+from rashomon.common.fault_catalog import recorded_fault_traits
 
 
 @dataclass(slots=True, eq=False)

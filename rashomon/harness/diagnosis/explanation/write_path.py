@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import zip_longest
 
-from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
+from rashomon.checking.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
+from rashomon.checking.history.operations import HistoryOperation, grouped
+from rashomon.common.text import join_names
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, name_replicas
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
@@ -16,8 +18,6 @@ from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.diagnosis.explanation.written_values import LATE_REPLY_NS, MissedWrite
 from rashomon.harness.diagnosis.timeline import Takeover
-from rashomon.harness.history.operations import HistoryOperation, grouped
-from rashomon.harness.text import join_names
 
 JUST_RESUMED_NS = 100_000_000
 

@@ -1,4 +1,4 @@
-"""Finds the write behind a value, and the write that a finding's read has missed. See `history/tracers.py`."""
+"""Finds the write behind a value, and the write that a finding's read has missed. See `checking/history/tracers.py`."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.result import Finding
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.history.events import Event
+from rashomon.checking.history.functions import READS, SETS_VALUE
+from rashomon.checking.history.operations import HistoryOperation, calls_of, grouped, successes_of
+from rashomon.checking.history.tracers import tracers_in, written_tracer
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import READS, SETS_VALUE
-from rashomon.harness.history.operations import HistoryOperation, calls_of, grouped, successes_of
-from rashomon.harness.history.tracers import tracers_in, written_tracer
 
 LATE_REPLY_NS = 50_000_000
 """A quorum read returns before its last replies arrive."""

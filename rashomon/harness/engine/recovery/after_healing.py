@@ -17,11 +17,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from rashomon.checking.history.events import RECOVERED, harness_event
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import RECOVERED, harness_event
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.replica_activity import AimedRead
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads

@@ -1,4 +1,4 @@
-"""Collects the evidence that a system has recovered, and records it for `rashomon.harness.checkers.run.conditions`.
+"""Collects the evidence that a system has recovered, and records it for `rashomon.checking.checkers.run.conditions`.
 
 `VerifiedFinalReads` adds these steps to the final reads of `final_reads.py`:
 
@@ -19,29 +19,29 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
-from rashomon.harness.checkers.guarantees import LOSSES
-from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, REPLICA_BEHIND, condition_event
-from rashomon.harness.checkers.run.final_reads import final_reads_begin
-from rashomon.harness.checkers.run.liveness import destroys_data
-from rashomon.harness.checkers.run.missing_updates import find_missing_updates, without_conflicts
-from rashomon.harness.checkers.run.recovery_findings import (
+from rashomon.checking.checkers.guarantees import LOSSES
+from rashomon.checking.checkers.linearizable import Linearizable
+from rashomon.checking.checkers.models import MODELS
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, REPLICA_BEHIND, condition_event
+from rashomon.checking.checkers.run.final_reads import final_reads_begin
+from rashomon.checking.checkers.run.liveness import destroys_data
+from rashomon.checking.checkers.run.missing_updates import find_missing_updates, without_conflicts
+from rashomon.checking.checkers.run.recovery_findings import (
     describe_keys,
     missing_update_findings,
     unreadable_key_finding,
 )
-from rashomon.harness.checkers.run.replica_gap import ReplicaGap
+from rashomon.checking.checkers.run.replica_gap import ReplicaGap
+from rashomon.checking.history.events import BadHistory, Event
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, pair_events
+from rashomon.checking.history.values import canonical
+from rashomon.common.text import shorten
 from rashomon.harness.engine.addressing import addressed_replica
 from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
-from rashomon.harness.history.values import canonical
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.system import WEAK_MODELS, System
-from rashomon.harness.text import shorten
 from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of, written_keys
 from rashomon.node.machine import Operation

@@ -7,7 +7,7 @@
   3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up,
      and a starting server may not have loaded its data yet.
 
-`rashomon.harness.checkers.run.final_reads` describes the events that step 3 records. Runs with `verifies_recovery` use the
+`rashomon.checking.checkers.run.final_reads` describes the events that step 3 records. Runs with `verifies_recovery` use the
 subclass in `evidence.py`.
 """
 
@@ -15,12 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Sequence
 
-from rashomon.harness.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, STOPPED_WAITING
-from rashomon.harness.checkers.run.liveness import UNREAD, observation
-from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
+from rashomon.checking.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, STOPPED_WAITING
+from rashomon.checking.checkers.run.liveness import UNREAD, observation
+from rashomon.checking.checkers.run.lost_operations import MIN_FINAL_READS
+from rashomon.checking.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.checking.history.values import canonical
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
-from rashomon.harness.history.values import canonical
 from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of
 from rashomon.node.machine import Operation

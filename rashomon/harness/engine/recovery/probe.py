@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
+from rashomon.checking.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
+from rashomon.checking.history.counts import ENQUEUE
 from rashomon.harness.engine.recovery.stall import describe_stall, was_queue_full
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
-from rashomon.harness.history.counts import ENQUEUE
 
 
 class ProbeAfterHealing(RunPart):

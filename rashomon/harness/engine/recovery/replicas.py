@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from rashomon.checking.checkers.run.liveness import observation
+from rashomon.checking.checkers.run.requirements.recovery import REPLICAS_AWAITED
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import real_disks_of
-from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.checkers.run.requirements.recovery import REPLICAS_AWAITED
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.engine.runtime import History, Tick

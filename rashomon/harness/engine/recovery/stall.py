@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.run.liveness import STALLED, observation
+from rashomon.checking.checkers.run.liveness import STALLED, observation
+from rashomon.checking.history.counts import DEQUEUE, ENQUEUE
+from rashomon.checking.history.events import FINAL_READS
 from rashomon.harness.engine.monitor import LinkPings
 from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.history.counts import DEQUEUE, ENQUEUE
-from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.workloads.client_process import OperationKind
 
 

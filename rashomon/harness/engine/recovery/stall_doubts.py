@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from rashomon.checking.history.operation_errors import ENDED, OperationError
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import Leaders
-from rashomon.harness.history.operation_errors import ENDED, OperationError
 from rashomon.harness.spec.run import RunSpec
 
 _MIN_WAIT_SECONDS = 15.0

@@ -11,11 +11,11 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.checking.checkers.text.finding_text import first_line
+from rashomon.checking.history.events import WORK_OVER, Event
+from rashomon.checking.history.operations import TRANSACTION, grouped
+from rashomon.checking.history.values import canonical, show_steps
 from rashomon.harness.diagnosis.fault_timeline import read_notes
-from rashomon.harness.history.events import WORK_OVER, Event
-from rashomon.harness.history.operations import TRANSACTION, grouped
-from rashomon.harness.history.values import canonical, show_steps
 from rashomon.harness.report.headline import headline, read_shown_findings, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview

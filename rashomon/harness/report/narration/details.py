@@ -13,16 +13,17 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
-from rashomon.harness.checkers.result import Finding, TracedMessage
-from rashomon.harness.checkers.run.liveness import DIED
+from rashomon.checking.checkers.result import Finding, TracedMessage
+from rashomon.checking.checkers.run.liveness import DIED
+from rashomon.checking.history.deliveries import Delivery, is_send_between_replicas
+from rashomon.checking.history.events import HARNESS, Event
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.operations import grouped
+from rashomon.checking.history.responses import with_responses
+from rashomon.checking.history.values import plain_text
+from rashomon.common.fault_catalog import recorded_fault_traits
+from rashomon.common.text import counted
 from rashomon.harness.diagnosis.log_lines import LogLine, virtual_lines
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
-from rashomon.harness.history.events import HARNESS, Event
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.operations import grouped
-from rashomon.harness.history.responses import with_responses
-from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.narration.events import (
     StoryEvent,
     fault_events,
@@ -41,7 +42,6 @@ from rashomon.harness.report.narration.folding import fold_events, shorten
 from rashomon.harness.report.narration.narrator import Fields, Line, Narrator, ProgramNarrator
 from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.harness.systems.log_text import line_pattern
-from rashomon.harness.text import counted
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning

@@ -11,13 +11,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.checkers.result import Finding, TracedMessage
-from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.checking.checkers.result import Finding, TracedMessage
+from rashomon.checking.checkers.text.finding_lines import split_finding
+from rashomon.checking.history.deliveries import CLIENT, Delivery, follow_messages, is_send_between_replicas
+from rashomon.checking.history.events import HARNESS, NEMESIS, Event
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.harness.diagnosis.log_lines import LogLine
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.deliveries import CLIENT, Delivery, follow_messages, is_send_between_replicas
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Fields, Line, Narrator
 from rashomon.harness.report.text import as_integer
 from rashomon.harness.spec.run import ScenarioSpec

@@ -17,12 +17,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
+from rashomon.checking.history.deliveries import Delivery
+from rashomon.checking.history.operations import grouped
+from rashomon.common.text import counted
 from rashomon.harness.diagnosis.fault_timeline import replica_order
-from rashomon.harness.history.deliveries import Delivery
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.narration.events import StoryEvent, is_background, routine_traffic
 from rashomon.harness.report.narration.narrator import Line, Narrator
-from rashomon.harness.text import counted
 from rashomon.node.protocol import Protocol
 
 _SETUP = "cluster setup"

@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
-from rashomon.harness.history.deliveries import CLIENT, Delivery
-from rashomon.harness.history.formats.jepsen import is_transaction
-from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.maelstrom_messages import describe_error
-from rashomon.harness.history.message_bodies import MAX_ENTRIES, describe_body, describe_json
-from rashomon.harness.history.values import show
+from rashomon.checking.history.deliveries import CLIENT, Delivery
+from rashomon.checking.history.formats.jepsen import is_transaction
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.maelstrom_messages import describe_error
+from rashomon.checking.history.message_bodies import MAX_ENTRIES, describe_body, describe_json
+from rashomon.checking.history.values import show
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 

@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
-from rashomon.harness.history.faults import find_injections
+from rashomon.checking.history.deliveries import Delivery, is_send_between_replicas
+from rashomon.checking.history.events import HARNESS, NEMESIS, Event
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.report.narration.events import (
     HEALING_STEPS,
     fault_events,

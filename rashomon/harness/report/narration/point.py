@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.history.values import canonical
+from rashomon.checking.history.values import canonical
 from rashomon.harness.report.narration.events import StoryEvent
 from rashomon.harness.report.text import format_time, plain_text
 from rashomon.harness.spec.point import ANY_MESSAGE, ForbiddenEvent, PointCondition, PointSpec, RequiredEvent

@@ -16,17 +16,17 @@ from dataclasses import dataclass
 
 from pydantic import ValidationError
 
+from rashomon.checking.checkers.checker import CheckOptions, run_checker
+from rashomon.checking.checkers.result import Finding
+from rashomon.checking.checkers.run.scenario import ScenarioChecker
+from rashomon.checking.history.deliveries import CLIENT
+from rashomon.checking.history.faults import RecordedInjection, find_injections
+from rashomon.checking.history.maelstrom_messages import SERVICE_NAMES
+from rashomon.checking.history.responses import with_responses
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.checks import expected_operations
-from rashomon.harness.checkers.checker import CheckOptions, run_checker
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.diagnosis.log_lines import read_log_lines, read_virtual_logs
-from rashomon.harness.history.deliveries import CLIENT
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
-from rashomon.harness.history.responses import with_responses
 from rashomon.harness.report.narration.details import focus_on_keys, select_log_lines, server_events
 from rashomon.harness.report.narration.events import (
     StoryEvent,

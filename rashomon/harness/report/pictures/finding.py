@@ -22,12 +22,12 @@ from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass, replace
 from itertools import count, pairwise
 
-from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, MessageExplanation
-from rashomon.harness.checkers.run.downtime import merge
-from rashomon.harness.checkers.text.finding_lines import FindingLines, split_finding
+from rashomon.checking.checkers.result import CheckResult, CrashEvidence, Finding, MessageExplanation
+from rashomon.checking.checkers.run.downtime import merge
+from rashomon.checking.checkers.text.finding_lines import FindingLines, split_finding
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.scenes import SceneProof
 from rashomon.harness.diagnosis.fault_timeline import replica_order
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.scenes import SceneProof
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.text import (
     as_sentences,

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from rashomon.harness.history.deliveries import CLIENT, Delivery
+from rashomon.checking.history.deliveries import CLIENT, Delivery
 from rashomon.harness.report.narration.folding import StoryRow, shorten
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.report.text import plain_text

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from rashomon.checking.history.scenes import SCENE_SECONDS
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.engine.run_part import RunPart
 from rashomon.harness.extensions import load_part
-from rashomon.harness.history.scenes import SCENE_SECONDS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import System
 

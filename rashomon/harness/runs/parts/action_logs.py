@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.files import write_atomically
-from rashomon.harness.history.events import harness_event
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.trace import MAX_STEPS, Step
+from rashomon.checking.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.checking.history.events import harness_event
+from rashomon.checking.history.faults import find_injections
+from rashomon.checking.history.trace import MAX_STEPS, Step
+from rashomon.common.fault_catalog import fault_traits
+from rashomon.common.files import write_atomically
 from rashomon.harness.invariants.recorded_actions import action_lines, check_recorded_actions
 from rashomon.harness.report.trace_file import SENT_MESSAGES_FILE
 from rashomon.harness.runs.real_part import RealRunPart
@@ -68,7 +68,7 @@ class SentMessages(_ActionLogReader):
         """Write `messages.jsonl`, unless an action log is missing or incomplete, or there are too many messages.
 
         A scenario's story shows these messages. The file has the `send`, `state` and `log` steps of a trace (see
-        `rashomon.harness.history.trace`), with times on the history's clock. Real replicas record neither their
+        `rashomon.checking.history.trace`), with times on the history's clock. Real replicas record neither their
         background messages, nor whether a message arrived.
         """
         if (files := self._saved_logs()) is None:

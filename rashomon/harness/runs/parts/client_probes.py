@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from rashomon.checking.checkers.run.client_observations import misunderstanding, requests_sent
+from rashomon.checking.history.events import Event
 from rashomon.faults.cluster import NetworkError
 from rashomon.harness.campaign.defaults import functions_of
-from rashomon.harness.checkers.run.client_observations import misunderstanding, requests_sent
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.history.events import Event
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.meaning_probe import find_misunderstanding
 from rashomon.harness.runs.real_part import RealRunPart

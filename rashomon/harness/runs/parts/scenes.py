@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from dataclasses import asdict
 
+from rashomon.checking.history.events import harness_event
+from rashomon.checking.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.history.events import harness_event
-from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.runs.real_part import RealRunPart
 from rashomon.harness.scenes.levels import OVERTIME_FACTOR, required_levels
 from rashomon.harness.scenes.search import find_venue, search_levels

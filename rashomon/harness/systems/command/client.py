@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.checkers.limits import usable_cores
+from rashomon.checking.checkers.text.client_advice import COMMAND_ADVICE
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.checkers.limits import usable_cores
-from rashomon.harness.checkers.text.client_advice import COMMAND_ADVICE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.executables.templates import variables_in

@@ -8,14 +8,14 @@ from typing import Any, Literal
 
 from pydantic import Field, JsonValue, model_validator
 
-from rashomon.harness.history.response_patterns import ANY, REPLY
+from rashomon.checking.history.response_patterns import ANY, REPLY
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.command_operations import split_command
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, Ports, needs_of
 from rashomon.harness.systems.setup_requests import setup_function
-from rashomon.harness.yaml_document import validation_error
 
 _SERVER = ("host", "port")
 _RESPONSE_LISTS = ("acknowledged", "missing", "mismatch", "refused", "exists")

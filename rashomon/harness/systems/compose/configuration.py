@@ -9,7 +9,7 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
-from rashomon.harness.yaml_document import MAX_FILE_BYTES
+from rashomon.common.yaml_document import MAX_FILE_BYTES
 
 _PLAIN = re.compile(r"(conf|cfg|cnf|Caddyfile)$")
 _STRUCTURED = re.compile(r"\.(ya?ml|json|hcl)$")

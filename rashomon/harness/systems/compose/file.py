@@ -16,11 +16,11 @@ from typing import Any
 
 import yaml
 
+from rashomon.checking.history.values import as_list
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.values import as_list
 from rashomon.harness.systems.compose.command import compose_command, compose_error
 from rashomon.harness.systems.compose.configuration import read_text
 from rashomon.harness.systems.compose.format import (

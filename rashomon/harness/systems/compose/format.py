@@ -17,11 +17,11 @@ from typing import Any
 
 import yaml
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.values import as_list
+from rashomon.checking.history.values import as_list
+from rashomon.common.errors import BadInput
+from rashomon.common.yaml_document import Document, KeyPath, read_document
 from rashomon.harness.systems.compose.configuration import configuration_paths, copied_paths, input_paths, read_text
 from rashomon.harness.systems.compose.variables import Origin, Variables, with_arguments
-from rashomon.harness.yaml_document import Document, KeyPath, read_document
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 """The conditions in `depends_on`."""

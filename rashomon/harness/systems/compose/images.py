@@ -6,16 +6,16 @@ The first two steps let `rashomon init` recognize the database in a Compose file
 
 1. Add it to `DATABASES` in this file, with its default port and the names of its images and server programs. Add its
    command-line client to `CLIENT_PROGRAMS`.
-2. If a setting other than `--port` changes its port, add a pattern to `_BEFORE_PORT` in `cli/compose/ports.py`, under
+2. If a setting other than `--port` changes its port, add a pattern to `_BEFORE_PORT` in `init/compose/ports.py`, under
    its title.
 3. Write the description `NAME.yaml` and the client `NAME_client.py` in `rashomon/systems/`, and make `NAME` the
    `client` of the entry in `DATABASES`. `init` copies the client and edits its text, so define `PORT`,
    `PORT_BY_REPLICA` and `LOGIN` in the same form as `rashomon/systems/tarantool_client.py`.
 4. List the driver and the server in `harness/systems/software.py` and in `scripts/install-systems`. Make the driver an
    extra in `pyproject.toml`, and run `scripts/update-constraints`.
-5. Add the variables with which its images create an account to `_ACCOUNTS` in `cli/compose/logins.py`.
+5. Add the variables with which its images create an account to `_ACCOUNTS` in `init/compose/logins.py`.
 6. If the client needs other constants, options or an `assemble` script in a Compose project, add a function to
-   `_FITTERS` in `cli/compose/databases.py`. Put whatever the user still has to do into `fit.missing`.
+   `_FITTERS` in `init/compose/databases.py`. Put whatever the user still has to do into `fit.missing`.
 7. Add a Compose file to `tests/cli/test_init_databases.py`, and the faults that the database survives to `TOLERATED` in
    `tests/harness/systems/end_to_end/test_external_systems.py`. Run `scripts/update-snapshots tests/cli`, because the
    help of `init` lists the clients.

@@ -14,10 +14,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
+from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.command import compose_error
 from rashomon.harness.systems.compose.file import (
     ComposeFile,

@@ -10,9 +10,9 @@ from functools import reduce
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
+from rashomon.common.yaml_document import MAX_REPEATED_CHARACTERS
 from rashomon.harness.systems.compose.configuration import read_text
-from rashomon.harness.yaml_document import MAX_REPEATED_CHARACTERS
 
 _NESTED_BRACES = reduce(lambda inner, _: rf"(?:[^{{}}]|\{{{inner}\}})*+", range(8), "[^{}]*")
 _VARIABLE = re.compile(rf"\$(?:\$|([A-Za-z_]\w*)|\{{(\w+)(?:(:?[-+?])({_NESTED_BRACES}))?\}})", re.ASCII)

@@ -83,10 +83,10 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     import asyncio
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.history import operation_errors
+    from rashomon.checking.history import operation_errors
 else:  # this Python may not have Rashomon installed
     operation_errors = SimpleNamespace(
-        **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/operation_errors.py"))
+        **runpy.run_path(str(Path(__file__).resolve().parents[3] / "checking/history/operation_errors.py"))
     )
 
 PROBE_KEY = "rashomon-probe"
@@ -396,7 +396,7 @@ def describe(
 
     A non-empty `bug_reason` marks the error as a client bug regardless of its type, and replaces its message. The
     description names the last executed line of the client's code, except for an `OSError` that is not a client bug.
-    `rashomon.harness.history.operation_errors` defines the format of the description.
+    `rashomon.checking.history.operation_errors` defines the format of the description.
     """
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
         error = error.__cause__  # undo Python's conversion to RuntimeError

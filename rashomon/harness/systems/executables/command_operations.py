@@ -22,7 +22,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.history import operation_errors, response_patterns
+    from rashomon.checking.history import operation_errors, response_patterns
     from rashomon.harness.systems.executables import command_launcher, command_processes, http_operations, templates
     from rashomon.harness.systems.executables.http_connection import ServiceResponse, UnusableResponse
     from rashomon.harness.systems.executables.http_requests import NotDone, port_of
@@ -35,7 +35,7 @@ else:  # this Python may not have Rashomon installed
     from http_requests import NotDone, operation_errors, port_of
 
     response_patterns = SimpleNamespace(
-        **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/response_patterns.py"))
+        **runpy.run_path(str(Path(__file__).resolve().parents[3] / "checking/history/response_patterns.py"))
     )
 
 GREETING = "command greeting"

@@ -19,7 +19,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.history import operation_errors, response_patterns
+    from rashomon.checking.history import operation_errors, response_patterns
     from rashomon.harness.systems.executables import http_pages, http_requests, templates
     from rashomon.harness.systems.executables.http_connection import ServiceResponse, UnusableResponse
 else:  # this Python may not have Rashomon installed
@@ -30,7 +30,7 @@ else:  # this Python may not have Rashomon installed
     from http_requests import operation_errors
 
     response_patterns = SimpleNamespace(
-        **runpy.run_path(str(Path(__file__).parents[2] / "history/response_patterns.py"))
+        **runpy.run_path(str(Path(__file__).parents[3] / "checking/history/response_patterns.py"))
     )
 
 if TYPE_CHECKING:

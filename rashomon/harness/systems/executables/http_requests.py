@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import SplitResult, quote, unquote, urlencode, urljoin, urlsplit
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.history import operation_errors
+    from rashomon.checking.history import operation_errors
     from rashomon.harness.systems.executables import templates
     from rashomon.harness.systems.executables.http_connection import (
         DeadlineConnection,
@@ -38,7 +38,7 @@ else:  # this Python may not have Rashomon installed
     from http_connection import DeadlineConnection, ServiceResponse, UnusableResponse
 
     operation_errors = SimpleNamespace(
-        **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/operation_errors.py"))
+        **runpy.run_path(str(Path(__file__).resolve().parents[3] / "checking/history/operation_errors.py"))
     )
 
 if TYPE_CHECKING:

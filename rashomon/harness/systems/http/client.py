@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from rashomon.checking.checkers.text.client_advice import HTTP_ADVICE
+from rashomon.checking.history.functions import DELETE
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.checkers.text.client_advice import HTTP_ADVICE
-from rashomon.harness.history.functions import DELETE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.description import HttpDescription

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from rashomon.harness.yaml_document import validation_error
+from rashomon.common.yaml_document import validation_error
 
 CREATE = (
     "For a `write` that changes only existing keys: the request that creates a key. It follows a response in `missing`, in "

@@ -11,7 +11,8 @@ from urllib.parse import unquote_plus
 
 from pydantic import BeforeValidator, Field
 
-from rashomon.harness.history.functions import DELETE
+from rashomon.checking.history.functions import DELETE
+from rashomon.common.yaml_document import to_list, validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import is_statement, placeholders_in, strings_in
@@ -23,7 +24,6 @@ from rashomon.harness.systems.http.request import Headers, HttpRequest, media_ty
 from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
-from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.secrets.names import is_secret_name
 
 HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")

@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from rashomon.harness.yaml_document import Document, KeyPath
+from rashomon.common.yaml_document import Document, KeyPath
 
 _TAG = "tag:yaml.org,2002:"
 _DEPTH_BY_SECTION: dict[str | int, int] = {"headers": 1, "login": 3, "operations": 3, "flows": 5}

@@ -6,9 +6,9 @@ from typing import Annotated
 
 from pydantic import Field, JsonValue, model_validator
 
-from rashomon.harness.history.response_patterns import ANY
+from rashomon.checking.history.response_patterns import ANY
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
-from rashomon.harness.yaml_document import validation_error
 
 
 class RefusedResponse(DescriptionPart):

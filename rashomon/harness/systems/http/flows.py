@@ -10,12 +10,12 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
+from rashomon.common.yaml_document import to_list, validation_error
 from rashomon.harness.systems.assertion import ServiceCommand
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.templates import select_or_none
 from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from rashomon.harness.systems.http.request import FilePath, HttpRequest, ValueSource, check_saved_names
-from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
 _FinalValue = str | int | float | bool

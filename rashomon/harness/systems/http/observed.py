@@ -6,10 +6,10 @@ import json
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
-from rashomon.harness.history.response_forms import KnownWords, ResponseForm, ResponsePattern
-from rashomon.harness.history.response_patterns import ANY, KEY, as_http_status, as_text, is_of_command, matches
+from rashomon.checking.history.response_forms import KnownWords, ResponseForm, ResponsePattern
+from rashomon.checking.history.response_patterns import ANY, KEY, as_http_status, as_text, is_of_command, matches
+from rashomon.common.text import shorten
 from rashomon.harness.systems.executables.command_operations import telling_lines
-from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact, replace_known
 
 _MAX_DEPTH = 8

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 
 from pydantic import Field, field_validator, model_validator
 
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.templates import placeholders_in
@@ -15,7 +16,6 @@ from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.flow_verdicts import OperationResponse
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.workloads.workload import OperationNeeds
-from rashomon.harness.yaml_document import validation_error
 
 
 class NextPage(DescriptionPart):

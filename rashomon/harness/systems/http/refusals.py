@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from rashomon.harness.history.response_forms import FieldPath, ResponseForm, ResponsePattern, merge_forms
-from rashomon.harness.history.response_patterns import ANY, WILDCARD, as_http_status, is_like, is_of_command
+from rashomon.checking.history.response_forms import FieldPath, ResponseForm, ResponsePattern, merge_forms
+from rashomon.checking.history.response_patterns import ANY, WILDCARD, as_http_status, is_like, is_of_command
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 

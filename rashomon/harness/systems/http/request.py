@@ -10,10 +10,10 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from rashomon.common.yaml_document import to_list, validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_templates import UploadTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
-from rashomon.harness.yaml_document import to_list, validation_error
 
 
 def _check_headers(headers: dict[str, str]) -> dict[str, str]:

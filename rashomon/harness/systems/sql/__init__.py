@@ -3,5 +3,5 @@
 description.py   the schema of the section, and the options that it adds to the system
 client.py        starts the client, and has the tables created
 
-The client itself is `rashomon/systems/sql_session.py`, and `rashomon/examples/sql_survey.py` learns the section.
+The client itself is `rashomon/systems/sql_session.py`, and `rashomon/init/trials/sql_survey.py` learns the section.
 """

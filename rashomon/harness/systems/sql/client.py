@@ -9,21 +9,21 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from rashomon.checking.checkers.isolation.settings import level_of_setting
+from rashomon.checking.history.operation_errors import OperationError
+from rashomon.checking.history.operations import TRANSACTION
+from rashomon.checking.history.sql_levels import SQL_LEVELS
+from rashomon.common.files import PACKAGE_DIRECTORY, python_path
+from rashomon.common.text import join_names
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.traits import OptionsByName
-from rashomon.harness.checkers.isolation.settings import level_of_setting
-from rashomon.harness.files import PACKAGE_DIRECTORY, python_path
-from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.software import DRIVERS
 from rashomon.harness.systems.sql.description import ALL_LEVELS, SqlDescription, spell_level
-from rashomon.harness.text import join_names
 from rashomon.node.protocol import Outcome
 from rashomon.secrets.redact import learn_secrets
 

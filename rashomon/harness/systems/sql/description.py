@@ -7,12 +7,12 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, field_validator, model_validator
 
-from rashomon.harness.database_url import OTHER_SECRET_NAMES, DatabaseUrl, parse_url
-from rashomon.harness.errors import BadInput
-from rashomon.harness.history.sql_levels import SQL_LEVELS
+from rashomon.checking.history.sql_levels import SQL_LEVELS
+from rashomon.common.database_url import OTHER_SECRET_NAMES, DatabaseUrl, parse_url
+from rashomon.common.errors import BadInput
+from rashomon.common.yaml_document import to_list, validation_error
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.system import SystemOptions
-from rashomon.harness.yaml_document import to_list, validation_error
 
 ALL_LEVELS = "all"
 MAX_TABLES = 3

@@ -10,9 +10,9 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, model_validator
 
+from rashomon.common.yaml_document import validation_error
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.description_part import DescriptionPart
-from rashomon.harness.yaml_document import validation_error
 
 _SHELL_SETTINGS = (
     "cd",

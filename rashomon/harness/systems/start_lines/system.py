@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.own_errors import hint_for_private_files

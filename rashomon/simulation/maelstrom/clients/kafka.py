@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from rashomon.harness.history.values import show
+from rashomon.checking.history.values import show
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.maelstrom.clients.client import Exchange, MaelstromClient, MalformedResponse

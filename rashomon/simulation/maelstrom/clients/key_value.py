@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.history.maelstrom_messages import ErrorCode, error_code
+from rashomon.checking.history.maelstrom_messages import ErrorCode, error_code
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.maelstrom.clients.client import Body, Exchange, MaelstromClient

@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from rashomon.harness.history.maelstrom_messages import describe_error, is_definite
-from rashomon.harness.history.values import show
+from rashomon.checking.history.maelstrom_messages import describe_error, is_definite
+from rashomon.checking.history.values import show
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, Exchange, MalformedResponse
 

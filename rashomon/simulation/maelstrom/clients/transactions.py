@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from rashomon.harness.history.values import canonical, show
+from rashomon.checking.history.values import canonical, show
 from rashomon.node.machine import Operation
 from rashomon.simulation.maelstrom.clients.client import Exchange, MaelstromClient, MalformedResponse
 from rashomon.simulation.maelstrom.clients.responses import as_list, call, key_in_request, wrong_type

@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from rashomon.checking.history.operation_errors import REFUSED, no_response
 from rashomon.faults.cluster import Mode
-from rashomon.harness.history.operation_errors import REFUSED, no_response
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome

@@ -9,8 +9,8 @@ from __future__ import annotations
 import platform
 from typing import Literal
 
-from rashomon.harness.errors import MissingAbility
-from rashomon.harness.fault_catalog import fault_traits
+from rashomon.common.errors import MissingAbility
+from rashomon.common.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.updated import updated
 

@@ -18,10 +18,10 @@ from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from pathlib import Path
 
+from rashomon.common.errors import RunFailed
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.errors import RunFailed
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.node_processes.process import Launch, NodeProcess, Variables, VirtualTimeUnavailable
 from rashomon.simulation.node_processes.real_time import RealTimeProcess

@@ -15,8 +15,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 
+from rashomon.checking.history.message_counts import MessageCounts
 from rashomon.faults.cluster import CLIENT, Link, Mode
-from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.simulation.maelstrom.clients.client import Body
 from rashomon.simulation.maelstrom.services import make_services
 from rashomon.simulation.simulator.network import LinkDirection

@@ -6,11 +6,11 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+from rashomon.checking.checkers.run.liveness import DIED, observation
+from rashomon.common.errors import RashomonError, RunFailed
 from rashomon.faults.cluster import ClockReading, ClusterError, ReplicaState, WipeResult
 from rashomon.faults.targets import Status
-from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.engine.phases import Phases
-from rashomon.harness.errors import RashomonError, RunFailed
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import Death, error_signature, last_line
 from rashomon.simulation.maelstrom.system import MaelstromOptions

@@ -13,9 +13,9 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from rashomon.checking.history.operation_errors import ENDED, OVERRUN, OperationError, connect_failure
+from rashomon.checking.history.operations import TRANSACTION
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.history.operation_errors import ENDED, OVERRUN, OperationError, connect_failure
-from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.executables import clients

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.harness.sources import files_of_system
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.simulation.virtual_time.environment import repeatable_environment

@@ -11,13 +11,13 @@ from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
 
+from rashomon.common.files import size_of_files
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.program_clocks import ClockObservation, ShiftedClock
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.executables.inside import PREPARE_FAILED
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
-from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.system import System

@@ -8,9 +8,12 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from rashomon.checking.checkers.run.client_observations import requests_sent, shared_state
+from rashomon.checking.history.operations import grouped
+from rashomon.common.errors import RunFailed, ServersDidNotStart
+from rashomon.common.text import counted
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLIENT, ClusterError
-from rashomon.harness.checkers.run.client_observations import requests_sent, shared_state
 from rashomon.harness.clusters.executables.packet_log import PacketLog
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.recording import RecordedTraffic
@@ -18,13 +21,10 @@ from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.engine.monitor import Leaders, record_deaths
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.watched_triggers import triggered_streams
-from rashomon.harness.errors import RunFailed, ServersDidNotStart
-from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.death import error_signature, first_error_of
 from rashomon.harness.systems.system import HARNESS
-from rashomon.harness.text import counted
 from rashomon.harness.workloads.client_process import Task
 from rashomon.secrets.redact import redact
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND, EventLoop

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Literal, cast
 
+from rashomon.checking.history.operation_errors import connect_failure
 from rashomon.faults.targets import Status
 from rashomon.faults.timing import wait_until
-from rashomon.harness.history.operation_errors import connect_failure
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import PING_SECONDS, Place
 from rashomon.harness.systems.system import System

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION
 from rashomon.harness.clusters.hosts.docker.compose import PROJECT
 from rashomon.harness.clusters.process_ids import is_stopped
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION
 from tests.support.trial import LIMIT_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
 

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from rashomon.harness.history.faults import find_injections
+from rashomon.checking.history.faults import find_injections
 from tests.support.file_store_runs import completed, run_until
 
 pytestmark = pytest.mark.slow

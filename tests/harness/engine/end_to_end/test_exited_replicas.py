@@ -11,17 +11,17 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.checking.checkers.run.liveness import CRASHED, DIED, PROGRESS, STALLED
+from rashomon.checking.history.events import WORK_OVER, read_history
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.run.liveness import CRASHED, DIED, PROGRESS, STALLED
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.recovery import probe as recovery_probe
 from rashomon.harness.engine.run_part import ActiveRun
-from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.history.events import WORK_OVER, read_history
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.search.real.subject import load_entry
 from tests.support.start_lines import STORE
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rashomon.checking.history.events import SavedHistory
+from rashomon.checking.history.faults import find_injections
 from rashomon.harness.diagnosis.log_lines import read_virtual_logs, virtual_lines
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.run_directory import read_results
 from rashomon.simulation.virtual_time.support import unavailable_reason
 from tests.simulation.simulator.servers.support import PYTHON

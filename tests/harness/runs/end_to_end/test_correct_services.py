@@ -13,10 +13,10 @@ import pytest
 from click.testing import CliRunner
 
 from rashomon.cli.main import main
+from rashomon.common.errors import RunFailed
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.clusters import waiting
 from rashomon.harness.engine import phases
-from rashomon.harness.errors import RunFailed
 from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.simulation.explore.simulate_and_check import check_run
 from rashomon.simulation.simulator.run import simulate

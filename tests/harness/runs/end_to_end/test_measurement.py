@@ -11,12 +11,12 @@ import yaml
 from click.testing import CliRunner
 
 from rashomon.cli.main import main
-from rashomon.examples.restart_trial import try_restarts
 from rashomon.harness.clusters.tracing.used_files import FileUseTracer
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.measured import FAILOVER_LIMIT_SECONDS, Measured
+from rashomon.init.trials.restart_trial import try_restarts
 from tests.support import start_lines
 from tests.support.wired import require_networks, require_strace
 

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.checking.checkers.run.client_observations import possible_leaders
+from rashomon.checking.history.events import SavedHistory
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers.run.client_observations import possible_leaders
-from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.runs.run import run_quietly
 from tests.support import failover_store
 from tests.support.wired import require_networks

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.history.events import read_history
+from rashomon.checking.history.events import read_history
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.mutations import SEED

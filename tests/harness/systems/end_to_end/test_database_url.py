@@ -19,10 +19,10 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.common.text import counted
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.scenes.search import SceneSearch, find_venue
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.text import counted
 from tests.studies.end_to_end.test_isolation import assert_published_rows
 from tests.support.external_systems import require_program
 from tests.support.ports import free_port

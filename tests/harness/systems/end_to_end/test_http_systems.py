@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import RashomonError
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import RashomonError
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.secrets.redact import reread_environment
 from tests.support.snapshots import wording

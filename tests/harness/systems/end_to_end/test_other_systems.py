@@ -13,8 +13,8 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.manual import example

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.history.events import read_history
+from rashomon.checking.history.events import read_history
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from rashomon.common.errors import RunFailed
+from rashomon.common.files import reject_links
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.errors import RunFailed
-from rashomon.harness.files import reject_links
 from rashomon.harness.runs.kept_data import keeping_data
 from rashomon.harness.runs.replay import check_replayable
 from rashomon.harness.runs.run import NoProgress, run

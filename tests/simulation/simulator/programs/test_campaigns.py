@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.known_commands import remember_command
 from rashomon.harness.runs.replay import check_replayable, describe_changed_program, read_spec
 from tests.simulation.simulator.programs.support import spec_of, write_program

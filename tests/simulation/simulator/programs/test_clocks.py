@@ -13,7 +13,7 @@ from inline_snapshot import snapshot
 
 from rashomon.cli import doctor
 from rashomon.cli.main import main
-from rashomon.harness.errors import MissingAbility
+from rashomon.common.errors import MissingAbility
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec

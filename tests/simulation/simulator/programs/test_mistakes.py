@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.report.run_directory import read_results
 from rashomon.simulation.simulator.programs.messages import decode_body, parse_line
 from rashomon.simulation.simulator.programs.mistakes import ProgramMistake

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rashomon.checking.history.trace import CompactTrace
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import find_marked
-from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.simulation.simulator.programs.hosting import PacedLoop

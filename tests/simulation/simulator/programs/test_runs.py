@@ -11,12 +11,12 @@ import pytest
 import yaml
 
 import rashomon
-from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.search import Search
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.trace_file import read_step_file
+from rashomon.search.real.resume import new_state
+from rashomon.search.real.search import Search
 from rashomon.simulation.simulator.programs import node_log
-from tests.harness.explore.test_real_search import random_choices
+from tests.search.test_real_search import random_choices
 from tests.simulation.simulator.programs.support import (
     REAL_TIME,
     both_clocks,

@@ -11,7 +11,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.cli.explore_servers import load_server_cases
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.report.narration.details import MAX_LOG_LINES, focus_on_keys, select_log_lines
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.simulation.generate.run import generate_run

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
+from rashomon.common.fault_catalog import make_fault
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, PacketFaults
-from rashomon.harness.fault_catalog import make_fault
 from tests.faults.test_directions import N1_TO_N2, OPENERS, cluster_on, inject
 from tests.simulation.simulator.servers.support import Machines
 

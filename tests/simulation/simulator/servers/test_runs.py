@@ -14,10 +14,10 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.checking.history.faults import find_injections
 from rashomon.cli.explore_servers import load_server_cases
+from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import has_passed, mark_failed
 from rashomon.harness.runs.client_check import ClientCheck

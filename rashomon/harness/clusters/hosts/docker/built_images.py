@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from rashomon.harness.errors import BadInput
+from rashomon.common.errors import BadInput
 from rashomon.harness.systems.compose.file import ComposeFile, Service
 from rashomon.harness.systems.compose.format import ComposeService, Project
 

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.hosts.docker.context import engine_address
-from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.compose.command import compose_command as compose_command
 from rashomon.harness.systems.compose.command import compose_error
 from rashomon.harness.systems.death import ANSI_COLOR, last_output_of

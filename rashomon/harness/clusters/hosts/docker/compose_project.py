@@ -18,12 +18,12 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
+from rashomon.common.files import exists_or_raise
+from rashomon.common.yaml_document import to_list
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.built_images import private_names, use_private_image, without_publishing
-from rashomon.harness.files import exists_or_raise
 from rashomon.harness.in_runner import engine_path, is_in_runner
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
-from rashomon.harness.yaml_document import to_list
 
 NETWORK_SUFFIX = "-network"
 _EMPTY_VOLUME = "missing-directory"

@@ -22,13 +22,13 @@ import requests
 from docker.errors import APIError, DockerException, NotFound
 from docker.types import LogConfig, Mount
 
+from rashomon.common.errors import root_cause_message
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.hosts.host import Host
-from rashomon.harness.errors import root_cause_message
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
 from rashomon.secrets.redact import redact

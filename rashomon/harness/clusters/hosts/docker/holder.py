@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.common.files import PACKAGE_DIRECTORY
 from rashomon.harness.in_runner import is_in_runner, runner_facts
 
 _CODE = PACKAGE_DIRECTORY.parent

@@ -14,10 +14,10 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.common.errors import announce
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.built_images import replaced_images
 from rashomon.harness.clusters.hosts.docker.compose_project import is_users_path, original_mounts
-from rashomon.harness.errors import announce
 from rashomon.harness.systems.compose.file import ComposeFile
 from rashomon.harness.systems.compose.format import ENGINE_SOCKET
 from rashomon.harness.systems.compose.images import DATABASES

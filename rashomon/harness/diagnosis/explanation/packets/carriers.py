@@ -6,7 +6,11 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from rashomon.harness.checkers.result import TracedMessage
+from rashomon.checking.checkers.result import TracedMessage
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operations import HistoryOperation
+from rashomon.checking.history.trace import Step
+from rashomon.checking.history.tracers import tracers_in
 from rashomon.harness.clusters.value_encodings import TEXT, needles
 from rashomon.harness.diagnosis.explanation.packets.excerpts import Excerpts, is_http_response
 from rashomon.harness.diagnosis.explanation.packets.search import Sighting
@@ -15,10 +19,6 @@ from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, Traffic
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.trace import Step
-from rashomon.harness.history.tracers import tracers_in
 
 _REQUEST_BYTES = 2000
 

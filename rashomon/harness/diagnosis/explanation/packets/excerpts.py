@@ -11,10 +11,10 @@ import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable
 
+from rashomon.common.text import shorten
 from rashomon.harness.clusters.value_encodings import TEXT
 from rashomon.harness.diagnosis.explanation.packets.search import Sighting
 from rashomon.harness.diagnosis.explanation.packets.segments import ByteStream, Segment
-from rashomon.harness.text import shorten
 from rashomon.secrets.names import is_secret_name
 from rashomon.secrets.redact import redact_known
 

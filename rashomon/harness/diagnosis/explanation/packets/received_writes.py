@@ -7,13 +7,13 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
+from rashomon.checking.history.events import HistoryWriter
+from rashomon.checking.history.tracers import written_tracer
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.clusters.value_encodings import ENCODINGS
 from rashomon.harness.diagnosis.explanation.packets.search import SegmentIndex
 from rashomon.harness.diagnosis.explanation.packets.segments import read_segments
-from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.history.tracers import written_tracer
 
 _NEWEST_WRITES = 64
 _OLDER_WRITES = slice(_NEWEST_WRITES, None, 16)

@@ -8,6 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median_low
 from typing import NamedTuple
 
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operations import HistoryOperation
+from rashomon.checking.history.tracers import tracers_in
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.clusters.value_encodings import ENCODINGS, TEXT, needles
@@ -27,9 +30,6 @@ from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
 from rashomon.harness.diagnosis.timeline import Timeline
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.systems.system import HARNESS
 
 _BODY_BYTES = 300

@@ -18,13 +18,13 @@ from functools import cache, cached_property
 from itertools import islice
 from typing import NamedTuple
 
+from rashomon.checking.history.faults import RecordedInjection
+from rashomon.checking.history.operations import HistoryOperation
+from rashomon.checking.history.tracers import tracers_in
 from rashomon.harness.clusters.value_encodings import ENCODINGS, TEXT, needles
 from rashomon.harness.diagnosis.explanation.packets.search import SegmentIndex, Sighting
 from rashomon.harness.diagnosis.explanation.packets.segments import Segment
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
-from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.tracers import tracers_in
 
 _MAX_SAMPLES = 40
 _MIN_SAMPLES = 3

@@ -1,0 +1,32 @@
+"""An acknowledged write that a replica lacks at the end. Models import this module, so it must not load the faults."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from rashomon.checking.history.functions import DELETE
+from rashomon.checking.history.operations import HistoryOperation
+
+
+class ReplicaGap(NamedTuple):
+    key: str
+    write: HistoryOperation
+    read: HistoryOperation
+    """The latest final read of the key on the replica that lacks the write."""
+    holder: HistoryOperation | None
+    """A final read that shows the write on another replica, or None if no replica has it."""
+    earlier: Sequence[HistoryOperation] = ()
+    """The operations which show that the value in `read` is older than `write`, if the finding depends on them."""
+    served: HistoryOperation | None = None
+    """A read in which the replica had returned the value of `write`, before it returned to a superseded value."""
+
+    @property
+    def is_resurrection(self) -> bool:
+        """Whether `write` is a delete, and its key has come back instead of only remaining on a replica that lags."""
+        return self.write.f == DELETE and bool(self.earlier)
+
+    @property
+    def may_be_conflict(self) -> bool:
+        """Whether all replicas agree on another write, which a store without causality may have preferred."""
+        return self.holder is None and self.write.f != DELETE and bool(self.earlier) and self.served is None

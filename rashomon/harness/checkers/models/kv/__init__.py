@@ -1,7 +1,0 @@
-"""The model `kv`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.kv.model import KeyValue
-
-__all__ = ["KeyValue"]

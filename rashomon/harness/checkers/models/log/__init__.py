@@ -1,7 +1,0 @@
-"""The model `log`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.log.model import Log
-
-__all__ = ["Log"]

@@ -1,7 +1,0 @@
-"""The model `mailbox`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.mailbox.model import Mailbox
-
-__all__ = ["Mailbox"]

@@ -1,7 +1,0 @@
-"""The model `queue`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.queue.model import Queue
-
-__all__ = ["Queue"]

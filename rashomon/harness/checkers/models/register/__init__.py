@@ -1,7 +1,0 @@
-"""The model `register`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.register.model import OneValue, Register, compare_and_set
-
-__all__ = ["OneValue", "Register", "compare_and_set"]

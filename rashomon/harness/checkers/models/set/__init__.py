@@ -1,7 +1,0 @@
-"""The model `set`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.set.model import Set
-
-__all__ = ["Set"]

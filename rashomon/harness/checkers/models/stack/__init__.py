@@ -1,7 +1,0 @@
-"""The model `stack`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.stack.model import Stack
-
-__all__ = ["Stack"]

@@ -1,7 +1,0 @@
-"""The model `write-once`, with its algorithms and explanations."""
-
-from __future__ import annotations
-
-from rashomon.harness.checkers.models.write_once.model import WriteOnce
-
-__all__ = ["WriteOnce"]
