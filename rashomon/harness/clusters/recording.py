@@ -42,6 +42,8 @@ class RecordedTraffic:
     """How far the entries' times can be from those of the history, if they come from another machine's clock."""
     aliases: Sequence[str] = ()
     """The replicas' other names, such as those of their Compose services."""
+    proxies: frozenset[str] = frozenset()
+    """The system's own Toxiproxy servers, which pass messages on and keep nothing."""
 
     @property
     def complete_from_ns(self) -> float:

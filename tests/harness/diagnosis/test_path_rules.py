@@ -270,6 +270,19 @@ def replicated():
     return MissedRun(copies=BOTH)
 
 
+def test_a_proxy_neither_holds_a_write_nor_answers_a_read():
+    run = MissedRun()
+    run.copy(1002, "n1", "n4")
+    for replica in ("n2", "n3"):
+        run.copy(1004, "n4", replica)
+    run.restart(*ALL)
+    run.consult("n4")
+    proxies = frozenset({"n4"})
+    assert run.path(proxies=proxies).source == run.reader
+    cause = found(rules.missing_after_restarts, run, is_lost=True, proxies=proxies)
+    assert cause == (f"n1, n2 and n3 {MISSING} a restart", "restart")
+
+
 def test_a_write_that_is_gone_after_all_its_holders_have_restarted(replicated):
     replicated.restart(*ALL)
     assert found(rules.missing_after_restarts, replicated, is_lost=True) == (

@@ -44,11 +44,13 @@ class WritePath:
         self.read = self.missed.observer
         self.read_end_ns = end_ns(self.read)
         self.proved_ns = end_ns(self.missed.witness)
-        self.forward = self.value.forward()
+        forward = self.value.forward()
+        self.forward = None if forward and forward.target in self.run.proxies else forward
         self.origin = self.forward.target if self.forward else self.value.entry
         self.origin_ns = round(self.forward.arrival_ns) if self.forward else self.missed.write.call_ns
         self.consulted = self.run.receivers_of_key(self.read, self.reader)
-        self._is_forwarded = len(self.consulted) == 1 and self.has_responded(self.consulted[0])
+        asked_one_node = len(self.consulted) == 1 and self.consulted[0] not in self.run.proxies
+        self._is_forwarded = asked_one_node and self.has_responded(self.consulted[0])
         self.source = self.consulted[0] if self._is_forwarded else self.reader
         """The node whose state the read shows, unless the reader has consulted several nodes."""
 
@@ -104,12 +106,12 @@ class WritePath:
 
     @cached_property
     def since_by_holder(self) -> dict[str, float]:
-        """When each node first had the write. A follower that only forwarded it does not count."""
+        """When each node first had the write. A proxy, or a follower that only forwarded it, does not count."""
         since_by_node = {self.origin: float(self.origin_ns)}
         for message in sorted(self.value.messages, key=lambda message: message.arrival_ns):
             if message.source in since_by_node:
                 since_by_node.setdefault(message.target, message.arrival_ns)
-        return since_by_node
+        return {node: since for node, since in since_by_node.items() if node not in self.run.proxies}
 
     def holders(self, last_ns: float) -> dict[str, float]:
         return {node: since for node, since in self.since_by_holder.items() if since <= last_ns or node == self.origin}

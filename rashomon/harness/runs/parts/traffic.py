@@ -33,6 +33,7 @@ class TrafficRecording(RealRunPart):
         record = self.started.record
         try:
             if self._finish is not None:
-                record.recording = replace(self._finish(), began_ns=self.started.history.began_ns)
+                proxies = self.started.cluster.services.toxiproxies
+                record.recording = replace(self._finish(), began_ns=self.started.history.began_ns, proxies=proxies)
         except (ClusterError, NetworkError, OSError) as error:
             record.why_not_recorded = str(error)

@@ -62,6 +62,7 @@ class RecordedRun:
         self.values = values
         self.timeline = timeline
         self.routers = routers
+        self.proxies = recording.proxies
         self.complete_from_ns = recording.complete_from_ns
         self.uncertainty_ns = recording.uncertainty_ns
         keys = {operation.key for operation in values.operations}
