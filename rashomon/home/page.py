@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from rashomon.checking.history.operations import grouped
-from rashomon.common.text import counted
+from rashomon.common.text import counted, counted_verdicts
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.home.entry import ResultEntry, directory_url
 from rashomon.home.overview import FINDING_LABELS, CampaignState, Overview, TrackedFinding
@@ -169,10 +169,7 @@ class HomePage:
 
     def _describe_unexpected(self, entries: Sequence[ResultEntry]) -> str:
         """Count results by verdict, and their new findings: `unexpected: 2 violations; 1 finding first seen`."""
-        verdicts = ", ".join(
-            counted(count, status, "violations" if status == "violation" else status)
-            for status, count in Counter(entry.status for entry in entries).most_common()
-        )
+        verdicts = ", ".join(counted_verdicts(Counter(entry.status for entry in entries)))
         new = sum(
             mark.state == "new" for entry in entries if entry.kind == "run" for mark in self.overview.marks(entry)
         )

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from rashomon.checking.checkers.guarantees import READS_CURRENT
+from rashomon.common.text import counted_verdicts
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, summarize_accepted
 from rashomon.search.analysis.coverage import (
@@ -53,7 +54,7 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
         for run in search.state.runs[runs_before:]
         if run.purpose == "regression"
     )
-    counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
+    counts = counted_verdicts(verdicts)
     counts += [f"{len(search.repeats.regressions)} not reached"] if search.repeats.regressions else []
     if counts:
         yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from rashomon.checking.checkers.diagnosis import AcceptedDamage
-from rashomon.common.text import counted
+from rashomon.common.text import counted, counted_verdicts
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.outcome import Tally
@@ -93,7 +93,7 @@ class SearchSummary:
             found = counted(len(self.findings), "distinct finding")
         else:  # a violation that names no anomaly does not become a finding
             found = "A violation" if verdicts["violation"] else "No finding"
-        counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
+        counts = ", ".join(counted_verdicts(verdicts))
         total = f"{found} in {counted(state.run_count, 'run')} and {state.seconds / 60:.1f} min"
         return f"{total}: {counts}." if counts else f"{total}."
 
