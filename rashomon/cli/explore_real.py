@@ -34,7 +34,7 @@ from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.flow_findings import FlowPrinter
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.real_findings import FindingPrinter, describe_example, repeat_command
-from rashomon.cli.output.real_progress import describe_failures, describe_finding
+from rashomon.cli.output.real_progress import describe_failures, headline_of
 from rashomon.cli.output.real_runs import SearchPrinter
 from rashomon.cli.output.terminal import console, print_line, print_plain
 from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
@@ -55,7 +55,6 @@ from rashomon.search.analysis.invocation import with_invocation
 from rashomon.search.analysis.summary import SearchSummary, summarize_state
 from rashomon.search.budget import ExplorationBudget
 from rashomon.search.real.accepted_repeats import repeats_of_accepted
-from rashomon.search.real.earlier_formats import result_of
 from rashomon.search.real.estimate import predict_trials
 from rashomon.search.real.preliminary import PreliminaryCluster
 from rashomon.search.real.resume import STATE, Resumption, find_resumption, new_state, save_state, start_search
@@ -146,7 +145,7 @@ def explore_real(
                         "use a campaign with `replicas: 1`."
                     )
                 for finding in search.state.real_findings.values():
-                    finding.headline = describe_finding(finding, result_of(finding))
+                    finding.headline = headline_of(finding)
                 save_state(directory, search.state, search.subjects)
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)

@@ -8,8 +8,8 @@ interface that stands in the package that calls it:
     WorkloadExtension.rules     campaign.extension_rules.WorkloadRules    defaults and validation of a case
     WorkloadExtension.phases    engine.phases.Phases                      the execution of a run
     WorkloadExtension.report    report.page.ReportSection                 a section of the report
-    WorkloadExtension.search    explore.real.flow_search.FlowSearch       the runs of a search, and their outcomes
-    WorkloadExtension.finding   explore.real.state.SearchFinding          a finding of these runs
+    WorkloadExtension.search    search.real.flow_search.FlowSearch        the runs of a search, and their outcomes
+    WorkloadExtension.finding   search.real.state.SearchFinding           a finding of these runs
     WorkloadExtension.progress  pydantic.BaseModel                        what a saved search remembers of these runs
     ClusterExtension.rules      campaign.extension_rules.ClusterRules     defaults of a case, and needs of the machine
     ClusterExtension.steps      runs.simulated_steps.SimulatedSteps       the execution and the replay of a run

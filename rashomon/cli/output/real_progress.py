@@ -112,6 +112,12 @@ def _print_findings_of_run(
             out.print(f"    same as finding {number + 1}: {escape(', '.join(finding.anomalies))}")
 
 
+def headline_of(finding: RealFinding) -> str:
+    """Describe a finding from its run, or return the stored headline if that run is gone."""
+    result = result_of(finding)
+    return finding.headline if finding.headline and not result.findings else describe_finding(finding, result)
+
+
 def describe_finding(finding: RealFinding, result: RunResult) -> str:
     """Return the anomalies of a finding and their cause, as the result of the finding's run shows it."""
     proof = _explained_proof(finding, result)

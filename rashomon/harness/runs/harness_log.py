@@ -86,7 +86,7 @@ def only_to_files() -> AbstractContextManager[None]:
 
 @contextmanager
 def logging_to(path: Path) -> Iterator[None]:
-    """Within the block, write the log messages of the packages `harness`, `faults` and `flows` to the given file.
+    """Within the block, write the messages of `_LOGGERS` to the given file.
 
     Runs in different threads may overlap, so the file receives only the messages of the current context. A thread that
     the run starts must execute in a copy of that context (`contextvars.copy_context`) if it logs.
