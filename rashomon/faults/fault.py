@@ -26,8 +26,9 @@ For maintainers: adding a built-in fault
     `MessageFault`   in `faults/messages.py`, affects single messages
     `DiskFault`      in `faults/disks.py`, changes disks
 
-   `Reset` shows the methods that a `LinkFault` implements. A fault that changes over time takes its steps in
-   `finish_injecting`, where it may release and claim again, and has `is_gradual` in its traits.
+   `Reset` shows the methods that a `LinkFault` implements, and `LinkFault` explains `acts_on_data`.
+   A fault that changes over time takes its steps in `finish_injecting`, where it may release and claim again, and has
+   `is_gradual` in its traits.
 
 2. Set `name`, `summary` and `traits` (`faults/traits.py`). Traits are not inherited. Without a `category` in them, the
    consistency report lists the fault under "other". The class's docstring is published in the manual and by

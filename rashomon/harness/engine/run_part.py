@@ -16,15 +16,18 @@ The methods with * belong to the subclass `RealRunPart` (`runs/real_part.py`), f
 For maintainers: adding a part of a run
 
 1. Write a subclass of `RunPart` in `harness/engine/`. It also runs in the simulator, so it takes its time from
-   `run.runtime`, and its random numbers from `rng_for(spec.seed, NAME)`. `MachineWatch` is the smallest example. A
-   subclass of `RealRunPart` goes into `harness/runs/parts/`, where `SentMessages` is a small example.
+   `run.runtime`, and its random numbers from `rng_for(spec.seed, NAME)`. The smallest example is
+   `harness/engine/machine_watch.py`. A subclass of `RealRunPart` goes into `harness/runs/parts/`, where `SentMessages`
+   is a small example.
 2. Add a line to `parts_of` in `harness/runs/parts/__init__.py`, with the condition under which a run has the part.
-3. If the part needs an option, add it to the `Options` of a workload, to `ChecksSpec` in `harness/spec/run.py`, or to
-   `ClientsSpec` in `harness/spec/clients.py`. In the last two, also add its name to `added`. `RunSpec` itself gets no
-   further fields. The option's description is published, so run `make reference`.
+3. An option for one workload goes into that workload's `Options`, and one for the behavior of all clients into
+   `ClientsSpec` in `harness/spec/clients.py`. An option for what a run observes goes into `ChecksSpec` in
+   `harness/spec/run.py`. In the last two, also add its name to `added`. `RunSpec` itself gets no further fields.
+   The option's description is published, so run `make reference`.
 4. In `tests/harness/runs/test_parts.py`, add a run that has the part. Add a line under "Unreleased" in CHANGELOG.md.
 
 A part reports to the user with `run.history.note`. To affect the verdict, it appends an event that a checker reads.
+To see the note, run any campaign with `--cluster simulated` or `--cluster local`, and read its `history.jsonl`.
 """
 
 from __future__ import annotations

@@ -38,13 +38,16 @@ hashable, and distinguishes 1 from true.
 For maintainers: adding a built-in model
 
 1. Write a subclass of `Model` in `checking/checkers/models/`, and declare its `changes` and `observations`. Do not look
-   at the state machine meanwhile, so that each can reveal bugs in the other.
+   at the state machine meanwhile, so that each can reveal bugs in the other. A subclass of `ModelWithSignatures`
+   (`checking/checkers/models/shared/signatures.py`) also has its values and results validated.
 2. Add one line to `MODELS` in `checking/checkers/models/__init__.py`, which also describes the layout of a model with
    special algorithms or explanations.
 3. Three tests now fail until they have data for the model. `tests/checking/checkers/test_models.py` compares it with a
    second implementation in `tests/support/references.py`. `tests/checking/checkers/test_linearizable_hypothesis.py`
    needs operations for random histories, and `tests/checking/history/test_defect_matrix.py` three sample operations.
-4. Run `make reference`. Someone who knows only the model's documentation should then add it to
+4. Run `make reference`, and add a line under "Unreleased" in CHANGELOG.md. Try the model with
+   `rashomon check FILE --model NAME`. `rashomon check --help` shows a small file.
+5. No test requires this step, which is best left to a reviewer: working only from the model's documentation, add it to
    `tests/support/every_order.py` and `tests/support/small_histories.py`.
 
 A service that does not promise linearizability gets a subclass of `RuleModel` (`checking/checkers/models/rule_model.py`)
