@@ -48,8 +48,11 @@ def _copy_run(run: Path, copy: Path, files: Sequence[NamedFile]) -> None:
     with TemporaryDirectory(dir=copy.parent) as temporary:
         staged = shutil.copytree(run, Path(temporary, "run"), ignore=_UNREDACTED)
         for file in files:
-            if file.shareable and not (target := staged / "system" / file.name).exists():
+            target = staged / "system" / file.name
+            if file.shareable and not target.exists():
                 target.parent.mkdir(parents=True, exist_ok=True)
                 copy_without_secrets(file.shareable, target)
+            # The run has copied some files itself. A file outside the project has an absolute name, and no copy.
+            if target.is_relative_to(staged) and target.is_file():
                 hide_credentials(file, target)
         staged.rename(copy)

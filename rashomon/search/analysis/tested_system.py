@@ -34,7 +34,7 @@ from rashomon.search.analysis.secrets import Secrets
 from rashomon.search.analysis.stored_setup import StoredSetup, shown_yaml
 from rashomon.search.real.plan import Plan
 from rashomon.search.real.search import Search
-from rashomon.secrets.names import RANDOM_WORD
+from rashomon.secrets.names import RANDOM_WORD, can_be_secret
 from rashomon.secrets.redact import learn_secrets, redact_known
 from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_data, learn_description, may_hold_key
 from rashomon.secrets.text import HIDDEN
@@ -43,13 +43,17 @@ _MAX_SHOWN_BYTES = 16 * 1024
 _MIN_UNMARKED_LENGTH = 8
 _MAX_WORDS_OF_KEY_FILE = 4
 _COMMENT = re.compile(r"(?:^|\s)(?:#|//|;).*|<!--[\s\S]*?-->|(?:^|\s)/\*[\s\S]*?\*/", re.MULTILINE)
+_LOGIN_AT_HOST = re.compile(r"\w:\S+@")
 _HINT = re.compile(
-    r"pass|pw|secret|token|cred|auth|cookie|crypt|salt|key|user|admin|login|account|acl|sasl|jaas|private|licen[cs]e|\w:\S+@"
-    r"|phrase|hmac|signature|community|hook|psk",
+    r"pass|pw|secret|token|cred|auth|cookie|crypt|salt|key|user|admin|login|account|acl|sasl|jaas|private|licen[cs]e"
+    rf"|phrase|hmac|signature|community|hook|psk|{_LOGIN_AT_HOST.pattern}",
     re.IGNORECASE,
 )
 _HINT_IN_NAME = re.compile(rf"(?<![a-z])(?:{_HINT.pattern})", re.IGNORECASE)
 """Matches only at the beginning of a word, because a file is often named after a product such as Valkey."""
+_HINT_IN_SETTING = re.compile(rf"(?<!val)(?!keyspace)(?:{_HINT.pattern})", re.IGNORECASE)
+_USER_NAME = re.compile(r"user(name)?:? [\w-]+$", re.IGNORECASE)
+_QUANTITY = re.compile(r"\d{1,5}[A-Za-z]{1,3}")
 _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")
 _ORDINARY_PART = re.compile(r"[A-Za-z]*\d{0,5}|\d+[A-Za-z]{0,3}|\*")
 _SEPARATORS = re.compile(r"[._/$-]")
@@ -116,25 +120,47 @@ def _shown_or_withheld(name: str, path: Path, content: str, description: str) ->
     return NamedFile(name, why_withheld=_MAY_HOLD_CREDENTIAL)
 
 
-def hide_credentials(file: NamedFile, path: Path) -> None:
-    """Hide in the copy of a configuration file the settings that the analysis hides, and drop comments like them."""
-    if file.why_withheld == _IS_FINDING or not CONFIGURATION.fullmatch(path.suffix):
+def hide_credentials(file: NamedFile, copy: Path) -> None:
+    """Hide the settings that may be credentials in the copy of a configuration file, and drop comments like them."""
+    if file.why_withheld == _IS_FINDING or not CONFIGURATION.fullmatch(copy.suffix):
         return
-    text = _COMMENT.sub(lambda comment: "" if _HINT.search(comment[0]) else comment[0], path.read_text("utf-8"))
-    path.write_text("".join(f"{_without_credential(path.name, line)}\n" for line in text.splitlines()), "utf-8")
+    text = copy.read_bytes().decode("utf-8", "surrogateescape")
+    if re.search("(?m)^services:", text):  # a Compose file has commands such as `mysqladmin ping`
+        return
+    lines = _COMMENT.sub(lambda comment: "" if _HINT.search(comment[0]) else comment[0], text).split("\n")
+    hidden = "\n".join(
+        _SETTING.sub(rf"\1{HIDDEN}", line) if _may_be_credential(_without_syntax(copy.name, line)) else line
+        for line in lines
+    )
+    mode = copy.stat().st_mode
+    copy.unlink()  # it may be read-only
+    copy.write_bytes(hidden.encode("utf-8", "surrogateescape"))
+    copy.chmod(mode)
 
 
-def _without_credential(name: str, line: str) -> str:
-    """Hide the value in a line of the configuration file `name`, if a word of that line suggests a credential."""
-    if _HINT.search(_without_syntax(name, line)) and HIDDEN not in line:
-        return _SETTING.sub(rf"\1{HIDDEN}", line)
-    return line
+def _may_be_credential(line: str) -> bool:
+    """Return whether a word that suggests a credential has a value that can be one.
+
+    A page hides every line with such a word, but a copy has to keep working with settings such as `key_buffer_size = 16M`.
+    """
+    if HIDDEN in line:
+        return False
+    words = re.sub(r" = |[,;]", " ", re.sub("[\"']", "", _COMMENT.sub("", line))).split()
+    for position, word in enumerate(words):
+        name, has_value, value = word.partition("=")
+        if _HINT_IN_SETTING.search(word):
+            values = [value] if has_value and _HINT_IN_SETTING.search(name) else words[position + 1 :]
+            if values and _USER_NAME.search(f"{name} {values[0]}"):
+                del values[0]
+            if any(can_be_secret(value, "") and not _QUANTITY.fullmatch(value) for value in values):
+                return True
+    return bool(_LOGIN_AT_HOST.search(line))
 
 
 def _shown_line(name: str, line: str, description: str) -> str:
-    if (hidden := _without_credential(name, line)) != line:
-        return hidden
     values = _without_syntax(name, line)
+    if _HINT.search(values) and HIDDEN not in line:
+        return _SETTING.sub(rf"\1{HIDDEN}", line)
     numbered = [word for word in _NUMBERED_WORD.findall(values) if word not in description]
     unusual = [word for word in _WORD.findall(values) if _is_unusual(word) and word.strip(punctuation)]
     for word in (*numbered, *unusual):

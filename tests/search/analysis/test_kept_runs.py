@@ -102,6 +102,65 @@ def test_the_copy_hides_the_settings_that_the_page_hides(staged, tmp_path):
     assert copy.read_text() == "port 8001  # of clients\nlogin ***\n"
 
 
+@pytest.mark.parametrize(
+    ("line", "hidden"),
+    [
+        ("login ann sesame", "login ***"),
+        ('login="ann sesame"', "login=***"),
+        ("user ann sesame", "user ***"),
+        ("stats auth bob:tulip", "stats ***"),
+        ("peer bob:tulip@n2", "peer ***"),
+    ],
+)
+def test_a_credential_is_also_hidden_in_a_file_that_the_run_has_copied(staged, tmp_path, line, hidden):
+    (tmp_path / "store.conf").write_text(f"{line}\n")
+    run = staged.add_stale_read()
+    shutil.copy(tmp_path / "store.conf", run / "system")
+    (run / "system/store.conf").chmod(0o400)
+    keep_runs(staged.analyze())
+    copy = staged.directory / "runs" / run.name / "system/store.conf"
+    assert (copy.read_text(), copy.stat().st_mode & 0o777) == (f"{hidden}\n", 0o400)
+
+
+def test_the_copy_keeps_the_settings_that_cannot_be_credentials(staged, tmp_path):
+    settings = [
+        "maxmemory-policy allkeys-lru",
+        "notify-keyspace-events KEA",
+        "include valkey.conf other",
+        "key_buffer_size = 16M",
+        "max_user_connections=100",
+        "auth_enabled: false  # for tests",
+        "user = shop",
+        "primary_conninfo = 'host=n1 user=standby application_name=n2'",
+        "proxy_pass http://backend;",
+    ]
+    content = "\r\n".join(settings).encode()
+    (tmp_path / "store.conf").write_bytes(content)
+    run = staged.add_stale_read()
+    keep_runs(staged.analyze())
+    assert (staged.directory / "runs" / run.name / "system/store.conf").read_bytes() == content
+
+
+def test_the_copy_of_a_compose_file_keeps_its_commands(staged, tmp_path):
+    text = "services:\n  db:\n    user: 1000:1000\n    healthcheck: {test: mysqladmin ping}\n"
+    (tmp_path / "compose.yaml").write_text(text)
+    (tmp_path / "store.conf").write_text("include compose.yaml\n")
+    run = staged.add_stale_read()
+    keep_runs(staged.analyze())
+    assert (staged.directory / "runs" / run.name / "system/compose.yaml").read_text() == text
+
+
+def test_a_file_outside_the_project_is_not_changed(staged, tmp_path, tmp_path_factory):
+    outside = tmp_path_factory.mktemp("outside") / "other.conf"
+    outside.write_text("login ann sesame\n")
+    (tmp_path / "store.conf").write_text(f"include {outside}\n")
+    staged.add_stale_read()
+    analysis = staged.analyze()
+    assert str(outside) in [file.name for file in analysis.systems[0].setup.files]
+    keep_runs(analysis)
+    assert outside.read_text() == "login ann sesame\n"
+
+
 @pytest.mark.parametrize("password", ["secret", "swordfish"])
 def test_replication_settings_are_shown_without_their_password(staged, tmp_path, password):
     (tmp_path / "store.conf").write_text(f"rootpw {password}\n{SYNCREPL % password}\n")
