@@ -108,7 +108,7 @@ def test_the_search_neither_repeats_nor_reduces_the_finding_of_a_flow(campaign, 
     assert read_state((tmp_path / STATE).read_bytes()) == search.state
 
 
-@pytest.mark.parametrize("format", [2, 3, 4])
+@pytest.mark.parametrize("format", [2, 3])
 def test_a_search_of_an_earlier_format_resumes_with_its_finding_and_its_progress(campaign, tmp_path, format):
     search = search_with_race(campaign)
     saved = search.state.model_dump(mode="json", exclude={"flows": True, "findings": {0: {"kind", "headline"}}})

@@ -67,7 +67,7 @@ def test_every_saved_run_yields_the_same_campaign(entry):
     versions = [state.findings[0].best, state.findings[0].reduction.smaller, state.earlier_findings[0].finding.best]
     for choice in (version.choice for version in versions):
         assert subject_of().campaign(choice) == {**entry, "systems": str(STORE)}
-    assert state.format == 5
+    assert state.format == 4
     assert read_state(state.model_dump_json().encode()) == state
 
 
@@ -141,14 +141,14 @@ def test_each_run_without_a_count_counts_once(tmp_path, format):
     runs = [RUN, *[{**RUN, "verdict": "valid", "folder": "b"}] * 99]
     _, resumption = resume(tmp_path, finding(best=best, is_final=False), format=format, runs=runs)
     state = resumption.state
-    assert (state.format, state.tally(0).counts) == (5, {"violation": 1, "valid": 99})
+    assert (state.format, state.tally(0).counts) == (4, {"violation": 1, "valid": 99})
     assert len(state.runs) == RECENT_RUNS + 2
     assert [found.reproduction for found in state.findings] == ["reproduced in 2 of 4 runs"]
 
 
 def test_a_later_format_is_reported(tmp_path):
     with pytest.raises(SearchUnavailable, match="a format that this version cannot read"):
-        resume(tmp_path, format=6)
+        resume(tmp_path, format=5)
 
 
 @pytest.mark.parametrize("trigger", [{"log": "ready"}, {"file": "dump", "is": "replaced"}])

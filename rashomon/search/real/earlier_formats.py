@@ -1,7 +1,7 @@
-"""Reads saved searches, and translates formats 1 to 4.
+"""Reads saved searches, and translates formats 1 to 3.
 
-Format 4 had one record for the findings of flows and all others, and kept the progress of flows among the other keys.
-Format 3 had a record for each run, and no totals. It also had the log lines and file changes that could trigger a fault.
+Format 3 had a record for each run, and no totals. It had one record for the findings of flows and all others, and kept the
+progress of flows among the other keys. It also had the log lines and file changes that could trigger a fault.
 Format 2 stored the counts of runs as format 1 of `results.json` did.
 Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
 The result is as untrusted as the file: its runs have to pass `fit_choice` before they are loaded.
@@ -57,11 +57,9 @@ def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: st
     Only a search that may be resumed needs the current `subjects` and their `fingerprint`.
     """
     saved = from_json(content)
-    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2, 3, 4):
+    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2, 3):
         return SearchState.model_validate_json(content)
     try:
-        if saved.get("format") == 4:
-            return _from_format_4(saved)
         if saved.get("format") == 3:
             return _from_format_3(saved)
         saved = translate_counts(saved)
@@ -87,13 +85,6 @@ def _translate(saved: dict[str, Any]) -> SearchState:
 
 
 def _from_format_3(saved: dict[str, Any]) -> SearchState:
-    state = _from_format_4(saved)
-    for event in saved.get("moments", []):
-        state.learned.setdefault(int(event["subject"]), Learned()).changes_files |= "file" in event["trigger"]
-    return state
-
-
-def _from_format_4(saved: dict[str, Any]) -> SearchState:
     for finding in saved.get("findings", []):
         if finding.get("is_final"):
             finding |= {"kind": "flow", "headline": first_line(finding["sentence"])}
@@ -101,9 +92,12 @@ def _from_format_4(saved: dict[str, Any]) -> SearchState:
         "decided_runs": saved.get("flow_runs", []),
         "unfinished_recordings": saved.get("unfinished_recordings", {}),
     }
-    return SearchState.model_validate_json(
-        to_json({**saved, "format": 5, "flows": flows if any(flows.values()) else None})
+    state = SearchState.model_validate_json(
+        to_json({**saved, "format": 4, "flows": flows if any(flows.values()) else None})
     )
+    for event in saved.get("moments", []):
+        state.learned.setdefault(int(event["subject"]), Learned()).changes_files |= "file" in event["trigger"]
+    return state
 
 
 def _choice_of(entry: Entry) -> dict[str, Any]:

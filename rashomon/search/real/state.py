@@ -451,7 +451,7 @@ def _parse_flows(saved: object) -> object:
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
-    format: Literal[5] = 5
+    format: Literal[4] = 4
     fingerprint: str
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     digests: dict[str, str] = {}
