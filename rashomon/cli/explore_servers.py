@@ -16,6 +16,7 @@ from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import console, print_plain
 from rashomon.common.errors import BadInput, RashomonError
 from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.spec.run import RunSpec
 from rashomon.search.real.subject import Entry, load_entry
@@ -42,7 +43,7 @@ def load_server_cases(campaign: Path, only: str | None) -> list[ExploredServers]
 
 
 def _in_real_time(entry: Entry) -> list[RunSpec]:
-    return load_entry({key: value for key, value in entry.items() if key != "cluster"})
+    return load_entry(without_keys(entry, ["cluster"]))
 
 
 def check_servers(

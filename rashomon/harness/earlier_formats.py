@@ -20,6 +20,7 @@ from rashomon.checking.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.checking.checkers.run.invariants import INVARIANTS_KEPT
 from rashomon.checking.history import counts
 from rashomon.checking.history.events import HARNESS, Event
+from rashomon.harness.mappings import without_keys
 
 _KEYS = {
     "cell": "case",
@@ -103,7 +104,7 @@ _OTHER_KEY_SENTENCE = re.compile(
 def translate_spec(data: dict[str, Any], format: int) -> dict[str, Any]:
     """Translate the parsed content of a `run.yaml` from an earlier format to the current format."""
     renamed = _rename(data) if format == 1 else data
-    return {key: value for key, value in renamed.items() if key not in _FORMER_SWITCHES}
+    return without_keys(renamed, _FORMER_SWITCHES)
 
 
 def predates_recovery_evidence(data: dict[str, Any], format: int) -> bool:

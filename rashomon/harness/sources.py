@@ -21,6 +21,7 @@ import yaml
 from rashomon.common.database_url import is_database_url, normalize, short_url
 from rashomon.common.errors import BadInput
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, SIMULATED_SERVERS, ClusterKind, program_cluster_kind
+from rashomon.harness.mappings import without_keys
 from rashomon.node.registry import find_code
 
 MAELSTROM = "maelstrom"
@@ -113,7 +114,7 @@ class ProgramSource(CodeSource):
 
     def describe(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
         words = [Path(word).name if Path(word).is_absolute() else word for word in self.command(options)]
-        shown = {name: value for name, value in options.items() if name not in ("bin", "args")}
+        shown = without_keys(options, ("bin", "args"))
         return " ".join(" ".join(words).split())[:80] or self.name, shown
 
     def command(self, options: Mapping[str, Any]) -> list[str]:

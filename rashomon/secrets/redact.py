@@ -233,7 +233,7 @@ def copy_redacted(source: Path, target: Path, max_bytes: int | None = None) -> N
 def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the parts of a log in which each line is redacted. Only the lines that `LogSearch` finds are parsed."""
     search = LogSearch(known_secrets(), learned_secrets().issued)
-    is_harmless = lru_cache(_MAX_SHAPES)(lambda shape: _redact_line(shape) == shape)
+    is_harmless = lru_cache(_MAX_SHAPES)(lambda shape: redact_line(shape) == shape)
     for block in blocks:
         to_parse = search.lines_to_parse(block)
         spans, lines = search.places(block) if search.may_have_places(block) else ([], set())
@@ -245,7 +245,7 @@ def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
             is_repeated = shape in shapes  # otherwise, parsing the shape would only double the work
             shapes.add(shape)
             if start in to_parse or not (is_repeated and is_harmless(shape)):
-                edits[start] = start + len(line), _redact_line(line)
+                edits[start] = start + len(line), redact_line(line)
         copied = 0
         for start, (end, replacement) in sorted(edits.items()):
             if start >= copied:  # a parsed line replaces the spans within it
@@ -254,7 +254,7 @@ def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
         yield block[copied:]
 
 
-def _redact_line(line: bytes) -> bytes:
+def redact_line(line: bytes) -> bytes:
     return redact(line.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
 
 

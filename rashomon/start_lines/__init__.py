@@ -9,7 +9,7 @@ cleanups.py        finds the commands that the restart of a replica leaves out
 servers.py         finds the process that listens, and whether a launcher has started it
 data_paths.py      finds the paths at which the lines keep their data
 
-`harness/systems/start_lines/` has the description of the lines, and `harness/clusters/private_views/` their private files.
+`harness/systems/start_lines/` has the description of the lines, and `harness/clusters/private_views.py` their private files.
 
 Design decisions:
 

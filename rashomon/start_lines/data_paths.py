@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rashomon.harness.clusters.private_views.views import is_untouched_placeholder
+from rashomon.harness.clusters.private_views import is_untouched_placeholder
 
 _INSTALLED = ("/usr/bin", "/usr/lib", "/usr/libexec", "/usr/sbin")
 _CACHE_MARKER = "CACHEDIR.TAG"

@@ -22,7 +22,7 @@ from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY
-from rashomon.harness.clusters.private_views.views import STEPS
+from rashomon.harness.clusters.private_views import STEPS
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.lines import latest_start_of

@@ -18,7 +18,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.listening_ports import Listener, read_listeners
 from rashomon.harness.clusters.executables.shared_localhost import ephemeral_ports
 from rashomon.harness.clusters.networks.namespaces import Namespaces
-from rashomon.harness.clusters.private_views.views import PrivateViews
+from rashomon.harness.clusters.private_views import PrivateViews
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.system import HARNESS

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rashomon.harness.clusters.tracing.used_files import FileUseTracer
+from rashomon.harness.clusters.used_files import FileUseTracer
 from rashomon.search.real.loaded_files import changed_files, select_loaded_files
 from rashomon.search.real.programs import digest_programs
 from rashomon.search.real.resume import find_resumption

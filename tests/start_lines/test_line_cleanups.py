@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.private_views.views import empty_directories
+from rashomon.harness.clusters.private_views import empty_directories
 from rashomon.harness.systems.start_lines.commands import LineCommand, commands_of
 from rashomon.start_lines.cleanups import Experiments, ExperimentView, may_clean_up
 from rashomon.start_lines.servers import ListeningProcess

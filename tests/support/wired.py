@@ -11,7 +11,7 @@ import pytest
 
 from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
-from rashomon.harness.clusters.tracing.used_files import why_no_tracing
+from rashomon.harness.clusters.used_files import why_no_tracing
 
 _CODE = (
     "from rashomon.harness.clusters.networks.wire_process import why_no_namespaces; print(why_no_namespaces() or '')"

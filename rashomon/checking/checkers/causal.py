@@ -62,7 +62,7 @@ from rashomon.checking.checkers.run.final_reads import (
     final_reads_position,
     harness_events,
 )
-from rashomon.checking.checkers.single_pass.base import MAX_FINDINGS
+from rashomon.checking.checkers.single_pass import MAX_FINDINGS
 from rashomon.checking.checkers.text.describe import called, returned, via, who
 from rashomon.checking.checkers.written_values import (
     NO_VALUE,

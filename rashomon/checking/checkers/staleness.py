@@ -44,7 +44,7 @@ from typing import Any, NamedTuple
 
 from rashomon.checking.checkers.checker import CheckerTraits, CheckOptions
 from rashomon.checking.checkers.result import CheckResult, Omission
-from rashomon.checking.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.checking.checkers.single_pass import KeyHistory, SinglePassChecker
 from rashomon.checking.checkers.text.describe import called, returned, seconds, who
 from rashomon.checking.checkers.written_values import (
     NO_VALUE,

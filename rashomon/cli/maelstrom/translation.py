@@ -16,6 +16,7 @@ from rashomon.cli.maelstrom.flags import (
     usable_variants,
 )
 from rashomon.common.errors import BadInput
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.sources import MAELSTROM, source_of
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.simulation.maelstrom.clients import CLIENTS
@@ -52,7 +53,7 @@ def make_campaign(
     """Return a campaign that runs each test with each seed. `goals` are further limits for the key `require`."""
     entries = [_campaign_entry(settings, program, goals or {}) for settings in tests]
     shared = {key: value for key, value in entries[0].items() if all(entry.get(key) == value for entry in entries)}
-    cases = [{key: value for key, value in entry.items() if key not in shared} for entry in entries]
+    cases = [without_keys(entry, shared) for entry in entries]
     return {"name": name, **shared, "seeds": list(seeds), **({"cases": cases} if len(cases) > 1 else {})}
 
 

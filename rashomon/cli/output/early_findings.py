@@ -12,6 +12,7 @@ from rashomon.checking.checkers.text.finding_lines import split_finding
 from rashomon.checking.checkers.text.finding_text import first_line
 from rashomon.checking.history.flow_trials import FLOWS, FindingKey
 from rashomon.cli.output.terminal import print_finding, print_indented
+from rashomon.harness.mappings import only_keys
 
 
 class EarlyFindings:
@@ -34,7 +35,7 @@ class EarlyFindings:
 
         final = dict(keyed_findings(checks))
         self.print_withdrawn(final)
-        printed = {key: finding for key, finding in final.items() if key in self.sentence_by_key}
+        printed = only_keys(final, self.sentence_by_key)
         for key, finding in printed.items():
             if lines := self.additions(key, finding.sentence):
                 heading = f"  more about `{key.hold or ' with '.join(key.pair)}`:"

@@ -11,6 +11,7 @@ from rashomon.checking.history.flow_trials import FindingKey
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import print_indented, print_line, print_plain
 from rashomon.flows.search_state import FlowFinding, FlowOutcome, flow_findings, number_of_finding
+from rashomon.harness.mappings import without_keys
 from rashomon.search.real.search import Search
 from rashomon.search.real.trials import Trial
 
@@ -75,7 +76,7 @@ class FlowPrinter:
     def unprinted_findings(self) -> dict[int, FlowFinding]:
         """Return the findings of earlier invocations that no run of this invocation has shown."""
         findings = flow_findings(self._search.state)
-        return {number: finding for number, finding in findings.items() if number not in self._printed}
+        return without_keys(findings, self._printed)
 
     def print_finding(self, number: int, sentence: str) -> None:
         _, _, details = sentence.partition("\n")

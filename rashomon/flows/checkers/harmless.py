@@ -15,6 +15,7 @@ from rashomon.checking.history.flow_trials import FlowPlan, FlowTrial
 from rashomon.flows.checkers.fields import FieldPath, words_of
 from rashomon.flows.checkers.layout import TrialSnapshot
 from rashomon.flows.checkers.noise import FieldRule, Noise
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.word_lists import FAILURE_VALUE
 
 Tables = dict[str, dict[str, list[dict[str, Any]]]]
@@ -38,7 +39,7 @@ def without_failure_records(
         has_rows_of_setup = len(rows) >= min(map(len, usual_rows), default=0)
         kept = changes | {"inserted": rows} if has_rows_of_setup else changes
         if any(kept.values()):
-            remaining[table] = {kind: listed for kind, listed in kept.items() if listed}
+            remaining[table] = without_empty(kept)
     return remaining
 
 

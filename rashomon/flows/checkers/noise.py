@@ -28,6 +28,7 @@ from rashomon.flows.checkers.equalities import Equalities
 from rashomon.flows.checkers.fields import LENGTH, ROWS, FieldPath, Fields, is_ignored, name_of_field, unordered, varies
 from rashomon.flows.checkers.layout import ArrayRow, FieldValue, StateLayout, TrialSnapshot
 from rashomon.flows.checkers.times import TimeDistance, UsualDistances, distance_of
+from rashomon.harness.mappings import without_keys
 
 _NOISE = "<varies>"
 
@@ -103,7 +104,7 @@ class Noise:
 
     def comparable(self, trial: TrialSnapshot) -> Fields:
         """Return a trial's fields without their noise."""
-        return {path: values for path, values in self._fields(trial).items() if path not in self._disputed}
+        return without_keys(self._fields(trial), self._disputed)
 
     def under_rule(self, path: FieldPath, rule: FieldRule, trial: TrialSnapshot) -> list[Any]:
         """Return what a rule compares of a field."""

@@ -13,6 +13,7 @@ from rashomon.flows.checkers.amounts import as_number
 from rashomon.flows.checkers.fields import LENGTH, embedded_json, template_of
 from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.database.journal import ObservedTable, Row
+from rashomon.harness.mappings import without_empty
 
 _TIME_ZONE_STEP_SECONDS = 900
 _MAX_TIME_ZONE_SECONDS = 15 * 3600
@@ -47,7 +48,7 @@ def changes_of_row(table: ObservedTable, old: Row, new: Row, new_ids: Collection
             case dict(earlier), dict(later):
                 parts = {key: change_of(earlier[key], later[key]) for key in later if key in earlier}
                 parts[LENGTH] = len(later) - len(earlier)
-                return {key: change for key, change in parts.items() if change} or None
+                return without_empty(parts) or None
             case list(earlier), list(later):
                 return len(later) - len(earlier) or None
         if period.includes(after) or (type(after) is int and after in new_ids):

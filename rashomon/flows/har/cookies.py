@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from urllib.parse import unquote
 
 from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.executables.http_requests import parse_set_cookie
 
 SESSION_COOKIE = re.compile(r"(?i)sess|sid$|auth|token|jwt")
@@ -33,7 +34,7 @@ def live_cookies(response: LiteralResponse) -> dict[str, str]:
 
 def with_cookies(request: LiteralRequest, cookies: Mapping[str, str]) -> LiteralRequest:
     """Replace the cookies of a request. Those with an empty value are left out."""
-    headers = {name: value for name, value in request.headers.items() if name != "cookie"}
+    headers = without_keys(request.headers, ["cookie"])
     if text := "; ".join(f"{name}={value}" for name, value in cookies.items() if value):
         headers["cookie"] = text
     return request._replace(headers=headers)

@@ -13,6 +13,7 @@ from rashomon.flows.checkers.fields import is_ignored
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.database.journal import Row, RowChange
+from rashomon.harness.mappings import without_keys
 
 Changes = Mapping[str, Sequence[RowChange]]
 """The changed rows, by service."""
@@ -157,4 +158,4 @@ class EffectFilter:
 
 
 def _without(row: Row | None, columns: set[str]) -> Row | None:
-    return row and {column: value for column, value in row.items() if column not in columns}
+    return row and without_keys(row, columns)

@@ -50,6 +50,7 @@ from rashomon.harness.campaign.validate import (
     check_workload,
     find_class,
 )
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.accept import AcceptEntry, FilePattern
 from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
@@ -256,7 +257,7 @@ def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
             choice if "for_seconds" in choice.model_fields_set else choice.model_copy(update={"for_seconds": shared})
             for choice in choices
         ]
-    return _make_stream(choices, {key: value for key, value in content.items() if key not in ("mix", "for_seconds")})
+    return _make_stream(choices, without_keys(content, ("mix", "for_seconds")))
 
 
 def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) -> FaultStream:
@@ -282,7 +283,7 @@ def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) ->
 def _parse_choice(item: Any) -> tuple[FaultChoice, dict[str, Any]]:
     """Parse a fault with its options. Return the fault and the keys that belong to its schedule."""
     name, given = parse_name_and_options(item, "fault")
-    options = {key: value for key, value in given.items() if key not in _TIMING}
+    options = without_keys(given, _TIMING)
     check_fault_options(name, options)
     fields = {key: given[key] for key in ("for_seconds", "weight") if key in given}
     choice = FaultChoice.model_validate({"fault": name, "options": options, **fields})
@@ -443,7 +444,7 @@ def make_cases(
 
 def _system_name(named: SystemSpec, ignored: Sequence[IgnoredSetting]) -> str:
     left_out = {setting.key for setting in ignored}
-    options = {key: value for key, value in named.options.items() if key not in left_out}
+    options = without_keys(named.options, left_out)
     return str(named.model_copy(update={"options": options}))
 
 

@@ -23,6 +23,7 @@ from rashomon.common.yaml_document import explain, validation_error
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.extension_rules import cluster_rules
+from rashomon.harness.mappings import only_keys, without_keys
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.systems.by_name import system_of
@@ -227,7 +228,7 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
         **system.case_defaults.workload_defaults,
         **(client.workload_defaults(system.options.model_dump()) if client else {}),
     }
-    defaults |= {name: value for name, value in of_system.items() if name in model.model_fields}
+    defaults |= only_keys(of_system, model.model_fields)
     if system.consistency in WEAK_MODELS:
         defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.case_defaults.takes_odd_values:
@@ -302,7 +303,7 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
     if client := system.client_interface:
         stated = clients.model_fields_set
         fitted = client.fitted_load(clients.model_dump(), case.replicas)
-        clients = clients.model_copy(update={key: value for key, value in fitted.items() if key not in stated})
+        clients = clients.model_copy(update=without_keys(fitted, stated))
     if not system.traits.redirects_to_leader and "mode" not in clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
         return clients.model_copy(update={"mode": "leader" if has_leader and not has_routers(system) else "pinned"})

@@ -82,6 +82,7 @@ from rashomon.harness.campaign.locate import (
 from rashomon.harness.campaign.recurrence import Recurrence, stored_recurrence
 from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec.accept import AcceptEntry
 from rashomon.harness.spec.run import (
@@ -170,13 +171,13 @@ class Overrides(BaseModel):
             return
         for number, system in enumerate(to_list(systems)):
             unused = ("replicas", "faults") if entry.get("require") else ()
-            defaults = {key: value for key, value in self.defaults(_system_name(system)).items() if key not in unused}
+            defaults = without_keys(self.defaults(_system_name(system)), unused)
             yield number, {**defaults, **entry, "systems": [system]}
 
     def apply(self, entry: dict[str, Any]) -> dict[str, Any]:
         changes = self.model_dump(exclude_none=True, exclude={"defaults"})
         if entry.get("scenario"):  # a scenario has fixed times and replica names
-            changes = {key: value for key, value in changes.items() if key not in ("duration_seconds", "replicas")}
+            changes = without_keys(changes, ("duration_seconds", "replicas"))
             if self.systems is not None and isinstance(entry["scenario"], dict):  # the point is about another system
                 changes["scenario"] = {**entry["scenario"], "point": None}
         if "seed" in changes:
@@ -330,7 +331,7 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
     left_to_search = ("clients", "checks.options", *(("simulation",) if is_simulated else ()))
     document = read_document(path, max_items=MAX_CASES)
     cases = _load(document, None, left_to_search=left_to_search)
-    top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
+    top = without_keys(document.data, _File.model_fields)
     entries = [locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
         {"name": _to_campaign_name(cases[0].campaign), **_with_symptoms(entry, path.parent), "systems": system}
@@ -405,7 +406,7 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
     if not isinstance(document.data, dict):
         raise document.error("a campaign must be a mapping, such as `systems: [multi-paxos]`")
 
-    top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
+    top = without_keys(document.data, _File.model_fields)
     for key in DESCRIPTION_KEYS:
         if key in top:
             sentence = f"this file describes a system: list it in a campaign file, as `systems: {path.name}`"

@@ -50,8 +50,7 @@ def kinds_of_faults(faults: Iterable[tuple[str, Mapping[str, Any]]]) -> list[str
 
 def planned_kinds(spec: RunSpec) -> list[str]:
     """Return the kinds of the faults in a run's schedule."""
-    choices = (choice for stream in spec.nemesis.streams for choice in stream.choices)
-    return kinds_of_faults((choice.fault, choice.options) for choice in choices)
+    return kinds_of_faults((choice.fault, choice.options) for choice in spec.nemesis.choices)
 
 
 def in_order(kinds: Iterable[str]) -> list[str]:

@@ -25,6 +25,7 @@ from rashomon.faults.real_disks import EVENT_FIELDS
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.engine.runtime import History
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
 REPEAT_SECONDS = 0.3
@@ -316,7 +317,7 @@ def _hit_since(before: PacketsHit, now: PacketsHit, links: Sequence[Link]) -> Pa
     for link in map(str, links):
         old = before.get(link, {})
         counts = {effect: count - old.get(effect, 0) for effect, count in now.get(link, {}).items()}
-        if counts := {effect: count for effect, count in counts.items() if count}:
+        if counts := without_empty(counts):
             hits[link] = counts
     return hits
 

@@ -12,6 +12,7 @@ from rashomon.checking.history.functions import DELETE
 from rashomon.checking.history.tracers import tracers_in
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.runtime import History
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.workloads.workload import Workload, operation_of, read_of, written_keys
 
@@ -29,7 +30,7 @@ class RecentWrites:
         acknowledged = (change for change in reversed(self._changes()) if change["type"] == "ok")
         keys = dict.fromkeys(key for change in acknowledged for key in written_keys(operation_of(change)))
         reads = {key: read_of(workload, key) for key in list(keys)[:_KEYS]}
-        self._read_by_key = {key: read for key, read in reads.items() if read}
+        self._read_by_key = without_empty(reads)
 
     def __call__(self, replicas: Sequence[str]) -> list[list[int]] | None:
         results: list[dict[str, Any]] = []

@@ -31,6 +31,7 @@ from rashomon.harness.invariants.replicated_log import (
     records_of,
     with_entry_callback,
 )
+from rashomon.harness.mappings import without_empty
 from rashomon.node.codec import encode
 from rashomon.node.protocol import Message, Outcome, Record, Request
 
@@ -170,7 +171,7 @@ class CachedInvariants(Invariants):
             term.sessions[replica], term.holds[replica] = session, dict(message["items"])
         elif kind == "released" and session == term.sessions.get(replica):
             holds = term.holds[replica] | message["items"]
-            term.holds[replica] = {key: mode for key, mode in holds.items() if mode}
+            term.holds[replica] = without_empty(holds)
         elif kind in ("grant", "committed") and session == term.sessions.get(peer):
             self._check_grant(replica, peer, term, {key: item[0] for key, item in message["items"].items()}, kind)
         elif kind == "deadlock" and self.options.lock_order:

@@ -25,6 +25,7 @@ from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.harness.invariants.service import ModelVerifier
+from rashomon.harness.mappings import without_keys
 from rashomon.node.codec import copy, decode, encode
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.describe import describe_value
@@ -444,7 +445,7 @@ def _watched(machine: type[Machine]) -> type[Machine]:
             super().restore(snapshot)
 
         def __reduce_ex__(self, protocol: Any) -> Any:
-            state = {name: value for name, value in vars(self).items() if name != "_watcher"}
+            state = without_keys(vars(self), ["_watcher"])
             return _new, (machine,), state
 
     return Watched

@@ -30,6 +30,7 @@ from rashomon.harness.extensions import (
     FLOWS_EXTENSION,
     load_part,
 )
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings, why_lost
 from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.maelstrom_figures import KeyFigure, maelstrom_figures
@@ -513,7 +514,7 @@ def _declared_defaults(name: str, registry: Registry) -> dict[str, Any]:
 def availability_statistics(result: RunResult) -> dict[str, Any]:
     """Return the statistics of the availability checker, except those that the report shows elsewhere."""
     statistics = result.statistics("availability")
-    return {name: value for name, value in statistics.items() if name not in _SHOWN_ELSEWHERE}
+    return without_keys(statistics, _SHOWN_ELSEWHERE)
 
 
 @dataclass(frozen=True)

@@ -24,6 +24,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.records import waiting_lock
 from rashomon.harness.in_runner import INSTALL
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.death import last_lines
 
 BASE = "RASHOMON_RUNNER_BASE"
@@ -138,7 +139,7 @@ def _ensure(engine: Engine, repository: str, dockerfile: str, files: Mapping[str
                 Path(context, name).write_bytes(content)
             # These variables would choose another architecture, or a builder that does not see the engine's images.
             ignored = "DOCKER_DEFAULT_PLATFORM", "BUILDX_BUILDER"
-            environment = {name: value for name, value in os.environ.items() if name not in ignored}
+            environment = without_keys(os.environ, ignored)
             if problem := run_docker(["build", "--force-rm", "--tag", image, context], say, environment):
                 raise ClusterError(
                     f"the runner's image could not be built ({problem}): check the connection to Docker Hub, Debian and "

@@ -38,6 +38,7 @@ from rashomon.harness.campaign.checks import checkers_of_values
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.load import Overrides, parse_campaign
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.report import make_report
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients
@@ -308,7 +309,7 @@ def _without_notices() -> Iterator[None]:
 
 def _stated_workloads(workload: Named) -> list[Any]:
     """Generated scenes are left out, because their findings concern the database and not the client."""
-    return [{workload.name: {key: value for key, value in stated_options(workload).items() if key != SCENE_SECONDS}}]
+    return [{workload.name: without_keys(stated_options(workload), [SCENE_SECONDS])}]
 
 
 def _weaker_checks(workload: Named, cases: Sequence[RunSpec]) -> dict[str, Any]:

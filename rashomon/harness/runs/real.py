@@ -143,9 +143,8 @@ class RealRun:
         """Return a cluster that has not started, and is prepared for the run's faults."""
         spec = self.spec
         self._is_traced = spec.needs_sync_tracing and system.enable_sync_tracing()
-        is_interactive = spec.interactive  # its faults are not known in advance
         skews_clocks = any(fault_traits(name).skews_clocks for name in spec.allowed_faults)
-        system.expects_clock_faults = is_interactive or skews_clocks
+        system.expects_clock_faults = spec.interactive or skews_clocks  # interactive faults are not known in advance
         has_points = bool(spec.nemesis.point_streams)
         has_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
         system.expects_disk_faults = has_disk_faults or has_points or self._is_traced

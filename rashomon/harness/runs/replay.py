@@ -60,7 +60,6 @@ from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.keyed import has_same_values_everywhere
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import keys_of, operation_of
-from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
 
 _MAX_CHANGES_LISTED = 3
@@ -448,7 +447,7 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
         if event.get("process") == HARNESS and event.get("value") in (WORK_OVER, FINAL_READS):
             break
         if event.get("type") == "invoke" and isinstance(process := event.get("process"), int):
-            operation: Operation = {"f": event["f"], "key": event["key"], "value": event["value"]}
+            operation = operation_of(event)
             client = client_of(process, spec.clients.concurrency)
             is_planned = client not in spec.clients.readers(spec.replicas) and AIMED not in event
             if is_planned and not is_ballast_key(event["key"]):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.scenes.generation import (
     DELETE,
     IGNORED_INSERT,
@@ -58,7 +59,7 @@ def execute(rows: Rows, actions: Sequence[Action]) -> tuple[list[Result], dict[s
 
 
 def with_writes(rows: Rows, written: Rows) -> Rows:
-    return {key: value for key, value in {**rows, **written}.items() if value}
+    return without_empty({**rows, **written})
 
 
 def is_explained(observation: SceneObservation, model: str, may_end_early: bool = False) -> bool:

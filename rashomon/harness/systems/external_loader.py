@@ -19,6 +19,7 @@ from rashomon.common.text import no_effect
 from rashomon.common.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.faults.traits import OptionsByName
 from rashomon.harness.in_runner import is_in_runner
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.client_class import ClientClass, read_class
@@ -294,7 +295,7 @@ def queue_options(description: Description, methods: Collection[str] | None, doc
         "at_least_once": description.delivery == "at-least-once",
         "single_queue": _has_single_queue(description, document),
     }
-    return {name: is_set for name, is_set in options.items() if is_set}
+    return without_empty(options)
 
 
 def _has_single_queue(description: Description, document: Document) -> bool:

@@ -8,6 +8,7 @@ from contextlib import closing
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptRunner
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
 from rashomon.harness.systems.client import RequestId
@@ -26,7 +27,7 @@ def maintenance_tasks(system: System, selection: bool | list[str]) -> dict[str, 
     tasks = dict(system.maintenance)
     if isinstance(selection, bool):
         return tasks if selection else {}
-    return {name: task for name, task in tasks.items() if name in selection}
+    return only_keys(tasks, selection)
 
 
 def problem_of_maintenance(case: RunSpec, system: System) -> str | None:

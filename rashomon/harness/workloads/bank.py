@@ -14,6 +14,7 @@ from typing import Any
 
 from pydantic import Field
 
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.workloads.transactions import (
     TRANSACTION_OPTION_VALUES,
     PlannedStep,
@@ -45,9 +46,7 @@ class Bank(TransactionWorkload):
     key_prefix = "a"
     checkers = ("bank", "isolation", "availability", "faults")
     Options = BankOptions
-    traits = WorkloadTraits(
-        option_values={option: values for option, values in TRANSACTION_OPTION_VALUES.items() if option != "steps"}
-    )
+    traits = WorkloadTraits(option_values=without_keys(TRANSACTION_OPTION_VALUES, ["steps"]))
 
     def steps(self, rng: Random, is_read_only: bool) -> list[PlannedStep]:
         if is_read_only:

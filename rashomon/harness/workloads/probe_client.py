@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import count, cycle
 
 from rashomon.checking.history.functions import DELETE
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, Wait
 from rashomon.harness.workloads.final_readers import first_new_process, used_keys
 from rashomon.harness.workloads.workload import keys_of
@@ -87,7 +88,7 @@ class ProbeClient(ClientProcess):
             sent += 1
             if outcome.type == "ok" and not (self._needs_effect and kinds - self.last_effect_at.keys()):
                 self._untested -= kinds
-                self.errors = {kind: error for kind, error in self.errors.items() if kind not in kinds}
+                self.errors = without_keys(self.errors, kinds)
             elif kinds:
                 self.errors |= dict.fromkeys(kinds, outcome.error or "no reason given")
                 # A system that has only half recovered may serve wrong data, and the final reads would come too late for that.

@@ -10,6 +10,7 @@ from textwrap import indent
 from typing import Any
 
 from rashomon.common.text import join_names
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
@@ -126,7 +127,7 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
 
 def _copied_options(builtin: Description) -> dict[str, Any]:
     """Return the options of a built-in system without its thresholds, which only the built-in scripts read."""
-    return {option: value for option, value in builtin.options.items() if option not in builtin.search_options}
+    return without_keys(builtin.options, builtin.search_options)
 
 
 def class_to_complete(name: str, ports: Ports, start: ReplicaSetup) -> NewClient:

@@ -17,6 +17,7 @@ from rashomon.checking.history.formats.text import open_text
 from rashomon.common.echo import echo
 from rashomon.common.errors import BadInput
 from rashomon.common.text import counted, visible
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.systems.command.client import problem_of_program
 from rashomon.harness.systems.compose.file import published_ports
@@ -254,7 +255,7 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
     likely_ports = [[port]] if port else ports_of_instances or [_likely_ports(start, lines, None)]
     if start.lines:
         likely_ports = likely_ports_of_replicas(start.lines, likely_ports[0])
-    keys = {name: value for name, value in start.keys.items() if name != "consistency"}  # no experiment depends on it
+    keys = without_keys(start.keys, ["consistency"])  # no experiment depends on it
     with draft_description({**keys, **_draft_of_client(start, found.usable)}) as name:
         hosts = [service.name for service in instances]
         lesson = Lesson(

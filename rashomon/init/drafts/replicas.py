@@ -8,6 +8,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from rashomon.common.yaml_document import to_list
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.systems.compose.file import published_ports
@@ -50,7 +51,7 @@ class ComposeSetup(NamedTuple):
         settings = " ".join(service.settings for service in self.project.services.values())
         hosts = {host for service in self.replicas for host in service.hosts}
         return any(
-            host in hosts and int(port or 443) in (ports if isinstance(ports, list) else [ports])
+            host in hosts and int(port or 443) in to_list(ports)
             for host, port in re.findall(r"https://([\w.-]+)(?::(\d{1,5}))?", settings)
         )
 

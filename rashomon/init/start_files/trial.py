@@ -25,8 +25,9 @@ from rashomon.harness.clusters import failed_starts, replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.hosts.processes import Processes
-from rashomon.harness.clusters.private_views.views import STEPS
+from rashomon.harness.clusters.private_views import STEPS
 from rashomon.harness.clusters.waiting import WaitNotices
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.place import Place
@@ -435,9 +436,7 @@ class LinesTrial:
     def _notice_restart(self, pasted: PastedLine, ports: Collection[int] = ()) -> None:
         """Raise `NewLesson` if a line that fails or listens has to run as part of a replica, because it starts that again."""
         newly_stopped = self._stopped_replicas() - self._stopped_earlier
-        ports_by_stopped = {
-            name: own for name, own in ports_by_replica(self.lines).items() if name in self._stopped_earlier
-        }
+        ports_by_stopped = only_keys(ports_by_replica(self.lines), self._stopped_earlier)
         owners = sorted(newly_stopped) or [name for name, own in ports_by_stopped.items() if set(own) & set(ports)]
         if len(owners) > 1:
             self._errors.fail(owners[0], pasted, f"restarts {' and '.join(owners)}: write a line for each replica")

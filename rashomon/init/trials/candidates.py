@@ -11,6 +11,7 @@ from typing import NamedTuple, Self
 
 from pydantic import ValidationError
 
+from rashomon.harness.mappings import without_keys
 from rashomon.init.trials.administration import is_administration, is_deletion, words_of
 from rashomon.init.trials.curl import FoundExamples
 from rashomon.init.trials.example import CommandExample, Example
@@ -372,7 +373,7 @@ def _terms(candidate: Candidate) -> set[str]:
     """Return the words of a request, other than its placeholders, its method and the usual headers."""
     operation = candidate.operation
     path = operation["request"].partition(" ")[2]
-    headers = {name: text for name, text in operation.get("headers", {}).items() if name not in USUAL_HEADERS}
+    headers = without_keys(operation.get("headers", {}), USUAL_HEADERS)
     parts = [path, *(json.dumps(part) for part in (operation.get("body"), operation.get("form"), headers) if part)]
     text = re.sub(r"\{(key|value)\}", " ", " ".join(parts))
     names_directory = path.partition("?")[0].endswith("{key}/")
@@ -395,7 +396,7 @@ def _derived_reads(write: Candidate) -> Iterator[Candidate]:
         return  # without its value, the request might still write
     parameters = [parameter for parameter in query.split("&") if parameter.endswith("={key}")]
     paths = [f"{route.rstrip('/')}/{{key}}", f"{route}?{next(iter(parameters), 'key={key}')}"]
-    headers = {name: text for name, text in write.operation.get("headers", {}).items() if name != "Content-Type"}
+    headers = without_keys(write.operation.get("headers", {}), ["Content-Type"])
     for path in [route] if "{key}" in route else paths:
         yield Candidate({"request": f"GET {path}", **({"headers": headers} if headers else {})}, write.example)
 

@@ -22,6 +22,7 @@ from rashomon.common.errors import BadInput
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode
 from rashomon.faults.parallel import in_parallel
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.command.client import timeout_for
 from rashomon.harness.systems.command.description import CommandDescription
@@ -92,7 +93,7 @@ class CommandExampleSender(ExampleSender):
     @property
     def settings(self) -> dict[str, Any]:
         keys = {"port": self.port, "image_of": self._system.client_kind.image_of, **self._learned}
-        return {name: value for name, value in keys.items() if value}
+        return without_empty(keys)
 
     def problem_of_polling(self, request: Mapping[str, Any], poll: Callable[[], object] | None = None) -> str | None:
         cost = self._learned["cpu_seconds"]

@@ -14,6 +14,7 @@ from rashomon.common.text import shorten, visible
 from rashomon.faults import timing
 from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
+from rashomon.harness.mappings import without_keys
 from rashomon.init.trials.candidates import GuessedLines
 from rashomon.init.trials.changes import LearnedChanges, learn_changes
 from rashomon.init.trials.command_sender import ClosedPort, CommandExampleSender
@@ -309,7 +310,7 @@ def _summary(
 
 
 def _describe_request(request: dict[str, Any]) -> str:
-    headers = {name: text for name, text in request.get("headers", {}).items() if name != "Content-Type"}
+    headers = without_keys(request.get("headers", {}), ["Content-Type"])
     others = {name: request[name] for name in ("session", "input") if name in request}
     parts = filter(None, [request.get("body"), request.get("form"), headers, others])
     return " ".join([_in_one_line(request["request"]), *(shorten(as_flow_yaml(part), 120) for part in parts)])

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
+from rashomon.harness.mappings import without_empty
 from rashomon.harness.systems.command.description import CommandOperation
 from rashomon.harness.systems.http.operation import HttpOperation
 from rashomon.init.trials.credentials import escape_variables
@@ -191,7 +192,7 @@ def _request_keys(example: Example, is_json: bool) -> dict[str, Any]:
         return {"request": f"{example.method} {example.path}", **_body_keys(example, is_json)}
     session = example.call if example.is_session else ""
     keys = {"session": session, "request": example.request, "input": example.opening or example.body}
-    return {name: text for name, text in keys.items() if text}
+    return without_empty(keys)
 
 
 def _body_keys(example: Example, is_json: bool) -> dict[str, Any]:

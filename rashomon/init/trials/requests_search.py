@@ -14,6 +14,7 @@ from rashomon.checking.history.response_patterns import WORD, is_of_command
 from rashomon.common.errors import BadInput
 from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.executables.http_operations import base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.init.trials.forms import LearnedOperation, ListedResponse, StoreForms, is_listed, quote
@@ -337,7 +338,7 @@ def complete_write(
 ) -> list[str]:
     """Give a write the lists of its creation, with the numbers that faults have shown to vary. Return its problems."""
     lists = creation.lists | _lists_of(forms, creation)
-    write.request = {name: part for name, part in write.request.items() if name not in lists}
+    write.request = without_keys(write.request, lists)
     write.lists |= lists
     deciding = lists.get("missing") or lists["exists"]
     return [

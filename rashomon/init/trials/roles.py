@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from rashomon.checking.history.response_forms import ResponseForm
 from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.description import reports_leader_role
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.observed import ObservedResponse
@@ -308,7 +309,7 @@ class RoleSearch:
         entries = operation.lists[success]
         if success == "acknowledged" and self._creation:  # the key may or may not exist, and only one request is sent
             entries = [*entries, *(entry for listed in self._creation.lists.values() for entry in listed)]
-        request = {name: part for name, part in operation.request.items() if name not in _UNUSED_KEYS}
+        request = without_keys(operation.request, _UNUSED_KEYS)
         section = {
             **meanings.section,
             "operations": {"role": LearnedOperation(request, {"acknowledged": entries}).keys},

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults
+from rashomon.harness.mappings import only_keys, without_keys
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 PARTIAL_WRITES = "partial_writes"
@@ -29,7 +30,7 @@ class Load:
 
     def updated(self, clients: Mapping[str, Any]) -> Load:
         """Return the load with the values that the campaign key `clients` has for its fields."""
-        return replace(self, **{name: value for name, value in clients.items() if name in vars(self)})
+        return replace(self, **only_keys(clients, vars(self)))
 
 
 @dataclass(frozen=True)
@@ -96,7 +97,7 @@ class RunChoice:
 
     def _with_option(self, option: str, setting: object) -> RunChoice:
         """Return the run with an option of its workload, or without that option if `setting` is empty or zero."""
-        options = {name: value for name, value in self.workload_options.items() if name != option}
+        options = without_keys(self.workload_options, [option])
         return replace(self, workload_options={**options, option: setting} if setting else options)
 
     @property

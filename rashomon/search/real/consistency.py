@@ -10,6 +10,7 @@ from rashomon.harness.diagnosis.fault_kinds import (
     kind_of_fault,
     planned_kinds,
 )
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.search.real.failed_restart import why_no_restart
 from rashomon.search.real.plan import Plan
@@ -20,7 +21,7 @@ from rashomon.search.real.subject import Subject
 def failing_kinds(subject: Subject) -> dict[str, str]:
     """Return the kinds of fault that the campaign allows and `failed_restart` prevents, each with the reason."""
     if "faults" in subject.entry:
-        names = (choice.fault for case in subject.cases for stream in case.nemesis.streams for choice in stream.choices)
+        names = (choice.fault for case in subject.cases for choice in case.nemesis.choices)
         faults = [(name, options) for name in dict.fromkeys(names) for options in subject.declared_options(name)]
     else:
         faults = [(name, {**options}) for pattern in PATTERNS.values() for name, options in pattern.faults.items()]
@@ -57,4 +58,4 @@ def excluded_kinds(plan: Plan) -> dict[str, str]:
     reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         reasons |= dict.fromkeys(plan.kinds_of(pattern), f"The search has skipped such faults: {reason}.")
-    return {kind: reason for kind, reason in reasons.items() if kind not in planned} | failing_kinds(plan.subject)
+    return without_keys(reasons, planned) | failing_kinds(plan.subject)

@@ -25,7 +25,7 @@ from rashomon.common.errors import RashomonError
 from rashomon.common.files import is_code
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
-from rashomon.harness.clusters.tracing.used_files import UsedFiles
+from rashomon.harness.clusters.used_files import UsedFiles
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.runs.run import run
 from rashomon.search.real.choice import RunChoice

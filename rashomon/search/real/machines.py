@@ -12,7 +12,7 @@ from rashomon.common.errors import BadInput, RunFailed
 from rashomon.common.files import PACKAGE_DIRECTORY, locked
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.clusters.cleanup import clean_up
-from rashomon.harness.clusters.tracing.used_files import why_no_tracing
+from rashomon.harness.clusters.used_files import why_no_tracing
 from rashomon.harness.runs.archive import pack_run, unpack_run
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.runs.known_commands import remember_scripts

@@ -192,7 +192,7 @@ def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
         return [] if verified else planned_kinds(case)
     needed = Counter(stream.choices[0].fault for stream in streams if len(stream.choices) == 1)
     mixes = [stream for stream in streams if len(stream.choices) > 1]
-    choices = [choice for stream in streams for choice in stream.choices if choice.fault in needed - verified]
+    choices = [choice for choice in case.nemesis.choices if choice.fault in needed - verified]
     if (verified - needed).total() < len(mixes):
         choices += [choice for stream in mixes for choice in stream.choices]
     return kinds_of_faults((choice.fault, choice.options) for choice in choices)

@@ -22,6 +22,7 @@ from rashomon.faults.traits import OptionsByName
 from rashomon.harness.diagnosis.acceptance.entries import TAKEOVER
 from rashomon.harness.diagnosis.fault_kinds import PROMOTION, kinds_of_faults
 from rashomon.harness.engine.idle_time import SETTLING_SECONDS
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.measured import stored_times
 from rashomon.harness.systems.promotion_commands import fences_old_primary
 from rashomon.harness.systems.routers import members_behind_routers
@@ -183,7 +184,7 @@ class Plan:
         """Return the faults of the possible patterns, without their durations, and as often as the patterns have them."""
         faults: list[tuple[str, OptionsByName]] = []
         for fault, given in (fault for name in self.pattern_names for fault in self.pattern_of(name).all_faults):
-            options = {option: value for option, value in given.items() if option != "for_seconds"}
+            options = without_keys(given, ["for_seconds"])
             crash = (
                 self.subject.allowed(fault, {"power": False, **options}) if fault_traits(fault).kills_target else None
             )

@@ -9,6 +9,7 @@ from rashomon.common.crash_points import ANY, MAX_POINTS
 from rashomon.faults.partial_writes import FileState
 from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.diagnosis.fault_kinds import RESTART
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 from rashomon.harness.workloads.value_kinds import ValueKind
 from rashomon.search.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, points_of, split_named
@@ -56,7 +57,7 @@ def point_run(
     choice = _without_faults(plan, seconds, seed)
     if run.avoids_transfers and choice.has_maintenance:
         lowered = subject.search_options.keys() - subject.system_options.keys() - subject.explore.options.keys()
-        usual = {option: value for option, value in choice.system_options.items() if option not in lowered}
+        usual = without_keys(choice.system_options, lowered)
         choice = replace(choice, system_options=usual)
     if run.is_alone:
         choice = replace(choice, replicas=1)
@@ -158,7 +159,7 @@ def with_points(choice: RunChoice, points: Sequence[str], needs_restarts: bool =
     triggered = next(item for item in choice.faults if points_of(item))
     others = [item for item in choice.faults if item is not triggered]
     fault, options = split_named(triggered)
-    trigger = {key: value for key, value in options.pop("trigger").items() if key not in _ORDER_KEYS}
+    trigger = without_keys(options.pop("trigger"), _ORDER_KEYS)
     timed: FaultItem = {fault: {**options, **_PLAIN_KILLS}}
     if service:
         timed[fault]["target"] = service

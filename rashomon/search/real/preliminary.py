@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from rashomon.common.errors import RashomonError
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.processes import Processes
-from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles, why_no_tracing
+from rashomon.harness.clusters.used_files import FileUseTracer, UsedFiles, why_no_tracing
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.client_check import CheckViolation
 from rashomon.harness.runs.kept_data import keeps_data

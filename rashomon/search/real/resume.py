@@ -34,6 +34,7 @@ from rashomon.common.fault_catalog import FAULTS
 from rashomon.common.files import is_locked
 from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.campaign.load import SEARCH_STATE
+from rashomon.harness.mappings import only_keys, without_keys
 from rashomon.harness.runs.directories import campaign_directory, recordings_of, referenced_files
 from rashomon.harness.sources import files_of_system, hash_command, short_name, source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -148,8 +149,7 @@ def _campaign_text(finding: SearchFinding, subject: Subject, directory: Path) ->
     if why_impossible({**entry, "expect": campaign["expect"]}):
         campaign["expect"] = "violation"
     # The round trip through JSON copies shared objects, which YAML would otherwise write as aliases.
-    plain = json.loads(json.dumps(campaign))
-    return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)
+    return yaml.safe_dump(_plain(campaign), sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)
 
 
 def new_state(subjects: Sequence[Subject], seed: int) -> SearchState:
@@ -280,8 +280,8 @@ def _disregard_other_files(saved: SearchState, current: SearchState) -> None:
     names = {name for name, digest in current.digests.items() if digest == _BUILT_IN}
     names.update(name for loaded in saved.loaded_files.values() for name in loaded.written)
     if names and saved.digests:
-        saved.digests = {name: digest for name, digest in saved.digests.items() if name not in names}
-        saved.digests |= {name: digest for name, digest in current.digests.items() if name in names}
+        saved.digests = without_keys(saved.digests, names)
+        saved.digests |= only_keys(current.digests, names)
         saved.fingerprint = digest_settings(saved.digests)
 
 
@@ -290,7 +290,7 @@ def _changed_programs(
 ) -> list[str]:
     """Return the names of the programs that differ. An image that had not been pulled yet has not changed."""
     changed = [name for name, digest in current.programs.items() if saved.programs.get(name, digest) != digest]
-    guessed = {name: digest for name, digest in saved.programs.items() if name not in current.programs}
+    guessed = without_keys(saved.programs, current.programs)
     for number, subject in enumerate(subjects):
         if (here := directory_to_observe(subject)) is None:
             continue
@@ -530,7 +530,7 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
     are_own_faults = not has_campaign_changed or _plain(faults) in _plain([*subject.campaign_faults.values()])
     options = saved.system_options
     randomized = {name: value for name, value in options.items() if value in subject.explore.options.get(name, ())}
-    lowered = {name: value for name, value in subject.search_options.items() if name in options}
+    lowered = only_keys(subject.search_options, options)
     sizes = [*subject.replicas, *([1] if subject.can_be_alone else [])]
     if saved.has_limits:  # such a run has the size that the campaign states
         sizes.append(subject.entry.get("replicas") or subject.cases[0].replicas)
@@ -588,7 +588,7 @@ def _workload_options(name: str, options: dict[str, Any], subject: Subject) -> d
 
 def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultItem:
     if "mix" in item:
-        schedule = {key: value for key, value in item.items() if key in _SCHEDULE_KEYS}
+        schedule = only_keys(item, _SCHEDULE_KEYS)
         return {"mix": [_fault(choice, subject, must_be_allowed) for choice in item["mix"]], **schedule}
     name, options = split_named(item)
     if name not in FAULTS and not subject.declared_options(name):  # looking up its traits would import its code
@@ -614,7 +614,7 @@ def _has_own_options(fault: str, options: dict[str, Any], subject: Subject) -> b
     declared = subject.declared_options(fault)
     if not declared and chosen and subject.allowed(fault, {}):
         declared = [{}]
-    saved = {key: value for key, value in options.items() if key not in _CHOSEN_KEYS}
+    saved = without_keys(options, _CHOSEN_KEYS)
     return any(
         _plain(saved).items() <= _plain({**from_playbook, **stated}).items()
         for stated in declared

@@ -26,7 +26,7 @@ from rashomon.common.errors import BadInput, RunFailed
 from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import periodically
-from rashomon.harness.clusters.tracing.used_files import why_no_tracing
+from rashomon.harness.clusters.used_files import why_no_tracing
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 from rashomon.harness.runs.measurement import Measurement, NotServing, write_function

@@ -20,6 +20,7 @@ from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
+from rashomon.harness.spec.run import RunSpec
 from rashomon.search.real.confirmations import Confirmations
 from rashomon.search.real.episodes import expected_seconds, single_episodes
 from rashomon.search.real.flow_search import flow_search_class
@@ -161,6 +162,9 @@ class Scheduler:
                         return replace(self._with_known_causes(trial), phase=phase)
         return None
 
+    def case_of(self, trial: Trial) -> RunSpec:
+        return self.subjects[trial.subject].case(trial.choice)
+
     def needed_seconds(self, trial: Trial) -> float:
         """Return the time that a run takes if the system never lets its schedule jump ahead. A flow ends with its time, and
         a run with several episodes leaves out those that no longer fit.
@@ -173,7 +177,7 @@ class Scheduler:
         seconds = expected_seconds(choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
         seconds = max(0 if choice.episodes else choice.seconds, seconds) + overhead_seconds(self.state, trial.subject)
         if trial.purpose == "confirmation" and trial.confirms is None:  # it waits in full for missing data
-            seconds += self.subjects[trial.subject].case(trial.choice).recovery_seconds
+            seconds += self.case_of(trial).recovery_seconds
         return seconds
 
     def _fits(self, trial: Trial, seconds_left: float, seconds_for_repeats: float) -> bool:

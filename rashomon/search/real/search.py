@@ -10,7 +10,6 @@ from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.diagnosis.fault_kinds import PROMOTION, in_order
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
-from rashomon.harness.spec.run import RunSpec
 from rashomon.search.real.accepted import note_accepted
 from rashomon.search.real.allowances import combine_allowances
 from rashomon.search.real.candidates import with_fewer_clients
@@ -60,9 +59,6 @@ class Search(Scheduler):
 
     def campaign_of(self, trial: Trial) -> Entry:
         return self.subjects[trial.subject].campaign(trial.choice)
-
-    def case_of(self, trial: Trial) -> RunSpec:
-        return self.subjects[trial.subject].case(trial.choice)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the outcome of a run."""

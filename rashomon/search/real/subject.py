@@ -29,6 +29,7 @@ from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.diagnosis.fault_kinds import PROMOTION, RESTART
+from rashomon.harness.mappings import only_keys, without_empty, without_keys
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system, with_consistency
@@ -85,7 +86,7 @@ class Subject:
         self.description_file = source_of(first.system.name).copied_file
         self.is_builtin = Path(first.system.name).parent == BUILTIN_SYSTEMS_DIRECTORY
         self.explore = first.explore or ExploreSpec()
-        self.fixed_keys = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
+        self.fixed_keys = without_keys(entry, _NOT_KEPT)
         """The campaign keys that are copied into every generated run."""
         self.stated_clients: Mapping[str, Any] = entry.get("clients", {})
         self.max_seconds: float = entry.get("duration_seconds", math.inf)
@@ -143,9 +144,7 @@ class Subject:
         return subject
 
     def _keys_of(self, allowances: Allowances) -> Entry:
-        return _without_unset(
-            {**vars(allowances), "levels": {**self.fixed_keys.get("levels", {}), **allowances.levels}}
-        )
+        return without_empty({**vars(allowances), "levels": {**self.fixed_keys.get("levels", {}), **allowances.levels}})
 
     def missing_roles(self, has_shown_leader: bool) -> list[str]:
         """Return the targets of the playbook for which a fault hits a random replica instead."""
@@ -192,13 +191,13 @@ class Subject:
         }
         chosen = {
             "duration_seconds": choice.seconds,
-            "clients": {**self.stated_clients, **_without_unset(vars(choice.load))},
+            "clients": {**self.stated_clients, **without_empty(vars(choice.load))},
             "simulation": choice.network,
             "recovery_seconds": choice.recovery_seconds,
             "checks": choice.is_value_test and WITHOUT_MODEL,
             "require": choice.has_limits and self.require,
         }
-        campaign |= _without_unset(chosen) | self._keys_of(choice.allowances)
+        campaign |= without_empty(chosen) | self._keys_of(choice.allowances)
         if self.cases[0].accepted_files:  # a search avoids a failed start only once it has seen it
             campaign.setdefault("synced_files", [])
         campaign["seeds"] = choice.seed
@@ -224,7 +223,7 @@ class Subject:
             alone = case.model_copy(update={"nemesis": NemesisSpec(streams=[stream])})
             ignored = {setting.key for setting in ignored_in_faults(alone, self.system) if not setting.is_tolerated}
             name, options = split_named(item) if "mix" not in item else ("", {})
-            kept = {key: value for key, value in options.items() if key not in ignored}
+            kept = without_keys(options, ignored)
             faults.append({name: kept} if name else item)
         return self.campaign(replace(choice, faults=faults))
 
@@ -374,7 +373,7 @@ class Subject:
 
     def _ignored(self, fault: str, options: OptionsByName) -> dict[str, str]:
         """Return the options that have no effect. Invalid options are reported when a run is loaded."""
-        known = {name: value for name, value in options.items() if name in FAULTS[fault].Options.model_fields}
+        known = only_keys(options, FAULTS[fault].Options.model_fields)
         try:
             return ignored_options(fault, known, self._context)
         except UnknownName:
@@ -461,10 +460,6 @@ def why_impossible(entry: Entry) -> str | None:
 def named(name: str, options: OptionsByName) -> Any:
     """Return a system or workload with its options, in the form that a campaign uses."""
     return {name: dict(options)} if options else name
-
-
-def _without_unset(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in values.items() if value}
 
 
 def _as_item(stream: FaultStream) -> FaultItem:

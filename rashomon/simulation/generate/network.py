@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from rashomon.common.fault_catalog import FAULTS, fault_traits
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.spec.run import (
     ExploreSpec,
     FaultChoice,
@@ -93,7 +94,7 @@ def randomize_network(case: RunSpec, system: Named, has_two_leaders: bool, is_ai
         ):
             chosen[name] = choose(rng)
     if is_aimed and (rng := run_rng(seed, "calm")).random() < _CALM_SHARE:
-        chosen = {name: value for name, value in chosen.items() if name in _KEPT_IF_CALM}
+        chosen = only_keys(chosen, _KEPT_IF_CALM)
         chosen |= {name: round(log_uniform(rng, *limits), 2) for name, limits in _CALM_MS.items()}
         chosen |= {"overtaking": rng.choice((0.0, 1.0, 1.0)), **rng.choice(_CALM_PROBLEMS)}
         if (

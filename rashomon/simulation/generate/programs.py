@@ -12,6 +12,7 @@ from itertools import pairwise
 
 from rashomon.common.errors import RashomonError
 from rashomon.common.fault_catalog import fault_traits
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
@@ -68,7 +69,7 @@ def learn_from_trial(case: RunSpec) -> RunSpec:
         "acknowledgments": _acknowledgments(trial, result),
         "election_seconds": max(_MIN_ELECTION_SECONDS, round(result.first_success_ns / SECOND, 1)),
     }
-    unstated = {key: value for key, value in learned.items() if key not in allowed.model_fields_set}
+    unstated = without_keys(learned, allowed.model_fields_set)
     return updated(case, explore=updated(allowed, **unstated))
 
 

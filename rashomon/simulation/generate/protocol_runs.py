@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from rashomon.checking.require import RequireSpec
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import plan_injections
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, Named, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.simulation.generate.nemesis import generate_nemesis
@@ -163,7 +164,7 @@ def _randomize_protocol(
         chosen[name] = run_rng(seed, "option", name).choice(values)
     problem = None
     well_known = {name: value for name, value in chosen.items() if name not in possible or name in listed}
-    from_campaign = {name: value for name, value in chosen.items() if name in allowed.options}
+    from_campaign = only_keys(chosen, allowed.options)
     for kept in (chosen, well_known, from_campaign, {}):
         try:
             model.model_validate({**options, **kept})

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 
 from rashomon.common.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
 from rashomon.faults.fault import RunContext
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream
 from rashomon.simulation.generate.option_values import (
     is_free,
@@ -113,7 +114,7 @@ def free_if_random(fault: FaultChoice) -> FaultChoice:
     placement = fault_traits(fault.fault).options_for_replica("one")
     if any(fault.options.get(name) != value for name, value in placement.items()):
         return fault
-    options = {name: value for name, value in fault.options.items() if name not in placement}
+    options = without_keys(fault.options, placement)
     return updated(fault, options=options, stated=[name for name in fault.stated if name in options])
 
 

@@ -11,6 +11,7 @@ from pydantic import BeforeValidator, Field, field_validator
 from rashomon.checking.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.common.errors import BadInput
 from rashomon.faults.traits import FaultTraits
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.system import Place, System, SystemOptions
@@ -129,7 +130,7 @@ class Maelstrom(System):
             "timeout_seconds": CLIENTS[case.workload.name].timeout_seconds(case.simulation.mean_latency_ms / 1000),
             "attempts": 1,
         }
-        unstated = {key: value for key, value in defaults.items() if key not in case.clients.model_fields_set}
+        unstated = without_keys(defaults, case.clients.model_fields_set)
         options = {**CLIENTS[case.workload.name].workload_options, **case.workload.options}
         return updated(
             case,

@@ -137,8 +137,8 @@ class Shrinker(ABC):
         faults[index] = updated(faults[index], **changes)
         return self._try_scenario(faults=faults)
 
-    def _try_simulation(self, **changes: Any) -> bool:
-        return self._try(simulation=updated(self.smallest.simulation, **changes))
+    def _try_simulation(self, **changes: Any) -> None:
+        self._try(simulation=updated(self.smallest.simulation, **changes))
 
     @property
     def _scenario(self) -> ScenarioSpec:

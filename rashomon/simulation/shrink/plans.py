@@ -12,6 +12,7 @@ from contextlib import suppress
 from itertools import count
 
 from rashomon.common.fault_catalog import fault_traits
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, OperationStep, PlanStep
 from rashomon.harness.spec.run import FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -134,10 +135,7 @@ def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) ->
     if not spec.allowed_faults or spec.replicas < MIN_REPLICAS:
         return
     # Options that the campaign does not state were chosen at random.
-    faults = [
-        updated(fault, options={name: value for name, value in fault.options.items() if name in fault.stated})
-        for fault in spec.nemesis.choices
-    ]
+    faults = [updated(fault, options=only_keys(fault.options, fault.stated)) for fault in spec.nemesis.choices]
     names = [name for name in sorted(spec.allowed_faults) if fault_traits(name).category == "message"]
     faults += [FaultChoice(fault=name) for name in names + (spec.failover_plan.faults if spec.failover_plan else [])]
     nemesis = updated(spec.nemesis, allowed=sorted(spec.allowed_faults))

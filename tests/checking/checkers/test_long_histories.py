@@ -64,7 +64,7 @@ def test_checking_in_parts_gives_the_same_verdict_as_checking_the_whole(
 
     whole = results()
     assert whole[0]["verdict"] == ("violation" if wrong_reads else "valid")
-    for module in ("linearizable.checker", "single_pass.base"):
+    for module in ("linearizable.checker", "single_pass"):
         monkeypatch.setattr(f"rashomon.checking.checkers.{module}.max_operations", lambda limits: 300)
     parts = results()
     assert [result["sentence"] for result in parts] == [result["sentence"] for result in whole]

@@ -19,7 +19,7 @@ from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.files import LocalFiles
 from rashomon.harness.clusters.disks.survey import Loss, ValueSearch
 from rashomon.harness.clusters.executables import private_files
-from rashomon.harness.clusters.private_views.views import PrivateViews
+from rashomon.harness.clusters.private_views import PrivateViews
 from rashomon.harness.logged_files import EntryChange
 from tests.support import random_entries
 from tests.support.loop_device import ext4_after_power_loss

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.clusters.tracing.used_files import why_no_tracing
+from rashomon.harness.clusters.used_files import why_no_tracing
 from tests.support.snapshots import wording
 
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
+from rashomon.harness.engine.recovery.stall import doubt_about_clients
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.node.protocol import Outcome

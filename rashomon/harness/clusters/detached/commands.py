@@ -223,7 +223,7 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     """
     from rashomon.harness.clusters.networks.namespaces import NETWORK
     from rashomon.harness.clusters.networks.wire_process import inside_command
-    from rashomon.harness.clusters.private_views.views import PrivateViews
+    from rashomon.harness.clusters.private_views import PrivateViews
 
     record = _choose(None)
     if record is None or "namespaces" not in record.facts:

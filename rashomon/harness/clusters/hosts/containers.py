@@ -38,6 +38,7 @@ from rashomon.harness.clusters.hosts.docker.layout import (
 from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.clusters.machine_usage import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System
@@ -112,7 +113,7 @@ class Containers(DockerHost):
     def _use_current_code(self, project: str, running: set[str], wanted: set[str]) -> None:
         """Replace the new containers whose sources have changed. Raises `ClusterError` for those that were running before."""
         changed_by_service = own_images.outdated_files(self.engine, self.engine.containers().values())
-        if of_running := {part: file for part, file in changed_by_service.items() if part in running}:
+        if of_running := only_keys(changed_by_service, running):
             raise ClusterError(own_images.describe_outdated(of_running))
         if changed_by_service:
             NOTICES.warning("rebuilding the images, because %s has changed", min(changed_by_service.values()))

@@ -32,7 +32,7 @@ from rashomon.harness.clusters.disks.survey import FileSurvey, Loss, ValueSearch
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.power import ReplicaLog
 from rashomon.harness.clusters.replica_processes import environment_of, mount_namespace
-from rashomon.harness.clusters.tracing.used_files import parse_path
+from rashomon.harness.clusters.used_files import parse_path
 from rashomon.harness.file_content import regular_files
 from rashomon.harness.systems.place import Environment
 

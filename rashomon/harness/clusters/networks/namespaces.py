@@ -41,7 +41,7 @@ from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.networks.wire_process import WireNetwork, inside_command
-from rashomon.harness.clusters.private_views.views import PrivateViews
+from rashomon.harness.clusters.private_views import PrivateViews
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import Connect, Environment, ProgramEnded

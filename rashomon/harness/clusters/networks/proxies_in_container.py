@@ -20,6 +20,7 @@ from rashomon.harness.clusters.hosts.docker.layout import API_PORT, PROXY_CLI, T
 from rashomon.harness.clusters.machine_usage import describe_load
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.proxies import ProxiedLinks
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import HOST
 from rashomon.harness.systems.system import Place, System
@@ -41,7 +42,7 @@ class ProxiesInContainer(ProxiedLinks):
         self._create(port, proxies)
         # Clear the links of replicas that the run does not use too, since they may have faults that were injected by hand.
         every_proxy = proxy_addresses(self._host.all_replicas())
-        if unused := {link: address for link, address in every_proxy.items() if link not in proxies}:
+        if unused := without_keys(every_proxy, proxies):
             others = ToxiproxyNetwork(HOST, port, unused)
             try:
                 others.create()

@@ -28,6 +28,7 @@ from rashomon.harness.diagnosis.explanation.traffic import Stop, seconds
 from rashomon.harness.diagnosis.explanation.write_path import JUST_RESUMED_NS, WritePath
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, stops_all
 from rashomon.harness.diagnosis.fault_timeline import cutting_off, has_no_majority
+from rashomon.harness.mappings import only_keys
 
 _END_NS = sys.maxsize
 """A time after the run, but before the infinite arrival time of a lost message."""
@@ -173,7 +174,7 @@ def elected_without_write(path: WritePath) -> FoundCause | None:
     # n1: write 1   1 to n2   (n3 takes over)   n3: read -> null
     if (takeover := path.takeover) is None:
         return None
-    holders = {node: since for node, since in path.holders(takeover.noticed_ns).items() if node in path.peers}
+    holders = only_keys(path.holders(takeover.noticed_ns), path.peers)
     restarted = [node for node in _may_have_lost(path, takeover.noticed_ns) if node in holders]
     is_promoted = any(takeover.replica == promotion.new_primary for promotion in path.timeline.promotions)
     phrase = f"{takeover.replica} {'was promoted' if is_promoted else 'took over'} without the write"

@@ -18,6 +18,7 @@ from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.diagnosis.explanation.written_values import LATE_REPLY_NS, MissedWrite
 from rashomon.harness.diagnosis.timeline import Takeover
+from rashomon.harness.mappings import without_keys
 
 JUST_RESUMED_NS = 100_000_000
 
@@ -111,7 +112,7 @@ class WritePath:
         for message in sorted(self.value.messages, key=lambda message: message.arrival_ns):
             if message.source in since_by_node:
                 since_by_node.setdefault(message.target, message.arrival_ns)
-        return {node: since for node, since in since_by_node.items() if node not in self.run.proxies}
+        return without_keys(since_by_node, self.run.proxies)
 
     def holders(self, last_ns: float) -> dict[str, float]:
         return {node: since for node, since in self.since_by_holder.items() if since <= last_ns or node == self.origin}

@@ -9,5 +9,5 @@ code 0 says as much as the status 200, which may still come with an error. Any o
 **Commands are children of the clients' process.** They use the clients' links, so faults reach them and their traffic is
 recorded. A program from an image gets the image's files as its root directory, because `docker exec` would bypass these
 links, would fail while the replica is down, and would leave a command running after its timeout. Any other program
-gets a private view of this machine's files (`clusters/private_views/`).
+gets a private view of this machine's files (`clusters/private_views.py`).
 """

@@ -21,6 +21,7 @@ from rashomon.common.errors import BadInput
 from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
+from rashomon.harness.mappings import only_keys
 from rashomon.harness.systems.compose.command import compose_command, compose_error
 from rashomon.harness.systems.compose.configuration import read_text
 from rashomon.harness.systems.compose.format import (
@@ -122,7 +123,7 @@ class ComposeFile:
                 else:
                     own_name = f"service-{key}" if _is_reserved(key, (leader_role, *_OWN_NAMES)) else key
                 networks = frozenset(() if is_job else service.networks)
-                needs = {other: need for other, need in service.dependencies().items() if other in self.services}
+                needs = only_keys(service.dependencies(), self.services)
                 has_own_network = not re.fullmatch(r"host|none|(service|container|ns):.*", service.network_mode)
                 instances[own_name] = Instance(
                     own_name, name, key, networks, has_own_network, is_job, needs, service.restart_policy

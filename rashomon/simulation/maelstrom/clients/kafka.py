@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import Any
 
 from rashomon.checking.history.values import show
+from rashomon.harness.mappings import without_empty
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.maelstrom.clients.client import Exchange, MaelstromClient, MalformedResponse
@@ -79,4 +80,4 @@ def _as_pairs_by_key(value: Any, name: str) -> dict[str, list[Any]]:
                 raise MalformedResponse(
                     f"{name} must list [offset, message] pairs with integer offsets, but has {show(pair)} for {show(key)}"
                 )
-    return {key: pairs for key, pairs in pairs_by_key.items() if pairs}
+    return without_empty(pairs_by_key)

@@ -11,7 +11,7 @@ import yaml
 from click.testing import CliRunner
 
 from rashomon.cli.main import main
-from rashomon.harness.clusters.tracing.used_files import FileUseTracer
+from rashomon.harness.clusters.used_files import FileUseTracer
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external_loader import load_external_system

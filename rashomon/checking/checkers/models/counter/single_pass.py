@@ -9,7 +9,7 @@ from itertools import accumulate
 from rashomon.checking.checkers.checker import CheckerTraits
 from rashomon.checking.checkers.models.shared.wording import action, format_finding
 from rashomon.checking.checkers.result import Omission
-from rashomon.checking.checkers.single_pass.base import MAX_FINDINGS, KeyHistory, SinglePassChecker
+from rashomon.checking.checkers.single_pass import MAX_FINDINGS, KeyHistory, SinglePassChecker
 from rashomon.checking.history.operations import HistoryOperation, precedes, successes_of
 
 

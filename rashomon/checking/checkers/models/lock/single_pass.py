@@ -17,7 +17,7 @@ from rashomon.checking.checkers.models.lock.terms import is_number
 from rashomon.checking.checkers.models.shared.wording import action, format_finding
 from rashomon.checking.checkers.result import CheckResult
 from rashomon.checking.checkers.rule_checker import check_run_by_rules
-from rashomon.checking.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.checking.checkers.single_pass import KeyHistory, SinglePassChecker
 from rashomon.checking.checkers.text.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.checking.history.events import Event
 from rashomon.checking.history.operations import HistoryOperation, end_of, precedes, unrejected

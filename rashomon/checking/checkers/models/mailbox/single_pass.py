@@ -8,7 +8,7 @@ from typing import NamedTuple
 from rashomon.checking.checkers.anomalies import Anomaly
 from rashomon.checking.checkers.linearizable.explain.sentences.missing_value import Disagreement
 from rashomon.checking.checkers.models.shared.wording import action, format_finding
-from rashomon.checking.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.checking.checkers.single_pass import KeyHistory, SinglePassChecker
 from rashomon.checking.history.operations import HistoryOperation, end_of, precedes, successes_of
 from rashomon.checking.history.values import canonical, show
 

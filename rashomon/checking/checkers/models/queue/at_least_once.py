@@ -15,7 +15,7 @@ from rashomon.checking.checkers.models.queue.single_pass import QueueChecker, de
 from rashomon.checking.checkers.models.shared.wording import format_finding, timeline
 from rashomon.checking.checkers.result import CheckResult, Omission
 from rashomon.checking.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
-from rashomon.checking.checkers.single_pass.base import KeyHistory
+from rashomon.checking.checkers.single_pass import KeyHistory
 from rashomon.checking.history.events import Event
 from rashomon.checking.history.operations import HistoryOperation, precedes
 from rashomon.checking.history.values import canonical

@@ -11,7 +11,7 @@ from functools import cached_property
 
 from rashomon.checking.checkers.run.final_reads import final_reads_position
 from rashomon.checking.checkers.run.lost_operations import MIN_FINAL_READS
-from rashomon.checking.checkers.single_pass.base import KeyHistory, split_by_key
+from rashomon.checking.checkers.single_pass import KeyHistory, split_by_key
 from rashomon.checking.history.events import Event
 from rashomon.checking.history.operation_errors import OperationError, is_connect_failure
 from rashomon.checking.history.operations import HistoryOperation, end_of, in_call_order, pair_events

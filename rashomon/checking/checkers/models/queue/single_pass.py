@@ -17,7 +17,7 @@ from rashomon.checking.checkers.models.shared.wording import (
     timeline,
 )
 from rashomon.checking.checkers.result import CheckResult, Omission
-from rashomon.checking.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.checking.checkers.single_pass import KeyHistory, SinglePassChecker
 from rashomon.checking.history.events import Event
 from rashomon.checking.history.operations import HistoryOperation, begin_of, end_of, grouped, precedes
 from rashomon.checking.history.values import canonical, show

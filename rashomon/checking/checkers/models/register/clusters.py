@@ -42,6 +42,7 @@ from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Any
 
 from rashomon.checking.checkers.limits import Budget
 from rashomon.checking.checkers.linearizable.decision import Contradiction, Undecided
@@ -350,9 +351,13 @@ def observed_values(operation: HistoryOperation) -> list[Hashable]:
     return []
 
 
+def written_json(operation: HistoryOperation) -> Any:
+    """Return the value that a write or a cas wrote, or would have written, in its original JSON form."""
+    return operation.value if operation.f == "write" else operation.value[1]
+
+
 def written_value(operation: HistoryOperation) -> Hashable:
-    """Return the value that a write or a cas wrote, or would have written."""
-    return canonical(operation.value if operation.f == "write" else operation.value[1])
+    return canonical(written_json(operation))
 
 
 def is_failed_cas(operation: HistoryOperation) -> bool:

@@ -14,6 +14,7 @@ from rashomon.checking.checkers.models.register.clusters import (
     is_failed_cas,
     is_writer,
     observed_values,
+    written_json,
     written_value,
 )
 from rashomon.checking.checkers.models.register.model import Register
@@ -196,7 +197,7 @@ class _Explainer:
         """Explain a value that no client tried to write, and point to a likely cause."""
         shown = show(_seen_json(observer))
         sentence = format_finding(f"{self._kind(observer)} a value that was never written.", *self._facts(observer))
-        writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
+        writes = ((self.original(write), written_json(write)) for write in self.history if is_writer(write))
         if explanation := explain_other_type(observer, _seen_json(observer), writes, sentence):
             return explanation
         if self._follows_a_write(observer):
@@ -458,9 +459,9 @@ class _Explainer:
         after: list[str] = []
         older_writer = self.proof_writer_by_value.get(older)
         if older != old:
-            shown = show(self.initial_json) if older_writer is None else show(_written_json(older_writer))
+            shown = show(self.initial_json) if older_writer is None else show(written_json(older_writer))
             after.append(
-                f"The value {stale} was derived from {shown}, which is older than {show(_written_json(writer))}."
+                f"The value {stale} was derived from {shown}, which is older than {show(written_json(writer))}."
             )
         elif old in self.repeated:
             after.append(f"No other write of {stale} can have taken effect in between.")
@@ -528,9 +529,9 @@ class _Explainer:
             return "stale read", ""
         newer = [operation for operation, is_newer in seen if is_newer]
         if not newer:
-            return "lost write", f"No client ever saw {show(_written_json(writer))}."
+            return "lost write", f"No client ever saw {show(written_json(writer))}."
         if any(_sees(operation, new) for operation in newer):
-            return "lost write", f"No client saw {show(_written_json(writer))} again."
+            return "lost write", f"No client saw {show(written_json(writer))} again."
         return "lost write", f"No client saw the even newer value {show(_seen_json(newer[-1]))} again."
 
     def _order_of_values(self, writer: HistoryOperation) -> Callable[[Hashable], bool | None]:
@@ -627,13 +628,8 @@ def _seen_value(operation: HistoryOperation) -> Hashable:
     return canonical(_seen_json(operation))
 
 
-def _written_json(operation: HistoryOperation) -> Any:
-    """Return the value that a write or a cas wrote, in its original JSON form."""
-    return operation.value if operation.f == "write" else operation.value[1]
-
-
 def _json_in(operation: HistoryOperation, value: Hashable) -> Any:
     """Return the original JSON form of a canonical `value` that the operation wrote or saw."""
     if is_writer(operation) and written_value(operation) == value:
-        return _written_json(operation)
+        return written_json(operation)
     return _seen_json(operation)

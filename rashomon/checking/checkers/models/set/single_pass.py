@@ -13,7 +13,7 @@ from rashomon.checking.checkers.models.shared.wording import (
     format_finding,
 )
 from rashomon.checking.checkers.result import Omission
-from rashomon.checking.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.checking.checkers.single_pass import KeyHistory, SinglePassChecker
 from rashomon.checking.history.operations import HistoryOperation, begin_of, end_of, precedes
 from rashomon.checking.history.values import canonical, show
 

@@ -23,6 +23,7 @@ from rashomon.common.yaml_document import to_list
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.built_images import private_names, use_private_image, without_publishing
 from rashomon.harness.in_runner import engine_path, is_in_runner
+from rashomon.harness.mappings import without_keys
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 
 NETWORK_SUFFIX = "-network"
@@ -107,7 +108,7 @@ def separate_project(
     for network in networks.values():  # the user's own network may have a bridge of that name
         (network.get("driver_opts") or {}).pop("com.docker.network.bridge.name", None)
     isolated = {"services": services, "volumes": volumes, "networks": networks}
-    return {**{key: value for key, value in config.items() if key != "name"}, **isolated}, seeds
+    return {**without_keys(config, ["name"]), **isolated}, seeds
 
 
 def name_volumes(key: str, service: Service, image: Mapping[str, Any], volumes: dict[str, Any]) -> None:
@@ -163,10 +164,7 @@ def _without_shared_settings(parts: Mapping[str, Any] | None) -> dict[str, Any]:
     IPv6 is disabled too, because `container_network.py` does not forward it.
     """
     shared = "name", "external", "enable_ipv6"
-    return {
-        name: {key: value for key, value in (options or {}).items() if key not in shared}
-        for name, options in (parts or {}).items()
-    }
+    return {name: without_keys(options or {}, shared) for name, options in (parts or {}).items()}
 
 
 def _holder_of(instance: Instance) -> str:

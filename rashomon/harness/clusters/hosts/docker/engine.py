@@ -31,7 +31,7 @@ from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
-from rashomon.secrets.redact import redact
+from rashomon.secrets.redact import redact, redact_line
 
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
@@ -448,7 +448,7 @@ def save_log(dated: bytes, file: Path) -> list[tuple[int, int]]:
                 written = int(datetime.fromisoformat(date.decode()).timestamp() * 1e9)
             except ValueError:  # the rest of a line that contains a carriage return
                 text = line
-            size += log.write(redact(text.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape"))
+            size += log.write(redact_line(text))
             times.append((written, size))
     return times
 
