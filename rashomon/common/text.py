@@ -3,21 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Sequence
 
 LAST_OUTPUT = "; last output: "
 """Separates the exit status from the quoted log where a history describes an exit. This is a file format."""
 # Control characters, and characters that hide or reorder the text around them.
 _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ud800-\udfff]")
-
-
-def counted_verdicts(verdicts: Counter[str]) -> list[str]:
-    """Format each verdict with its count, the most frequent first: `2 violations`, `1 valid`."""
-    return [
-        counted(count, verdict, "violations" if verdict == "violation" else verdict)
-        for verdict, count in verdicts.most_common()
-    ]
 
 
 def counted(number: int, singular: str, plural: str | None = None) -> str:

@@ -12,12 +12,13 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from rashomon.checking.history.operations import grouped
-from rashomon.common.text import counted, counted_verdicts
+from rashomon.common.text import counted
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.home.entry import ResultEntry, directory_url
 from rashomon.home.overview import FINDING_LABELS, CampaignState, Overview, TrackedFinding
 from rashomon.home.query import KIND_FILTERS, VERDICT_FILTERS, VIEWS, HomeQuery
 from rashomon.home.times import PERIODS, LocalClock
+from rashomon.search.analysis.summary import counted_verdicts
 
 PAGE_SIZE = 50
 _CAMPAIGNS_PER_PAGE = 15

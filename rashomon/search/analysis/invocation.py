@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from rashomon.checking.checkers.guarantees import READS_CURRENT
-from rashomon.common.text import counted_verdicts
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, summarize_accepted
 from rashomon.search.analysis.coverage import (
@@ -16,7 +15,7 @@ from rashomon.search.analysis.coverage import (
     describe_points,
     describe_recheck,
 )
-from rashomon.search.analysis.summary import SearchSummary
+from rashomon.search.analysis.summary import SearchSummary, counted_verdicts
 from rashomon.search.real.search import Search
 
 _NO_LONGER_SEEN = (

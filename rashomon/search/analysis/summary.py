@@ -5,12 +5,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
 from rashomon.checking.checkers.diagnosis import AcceptedDamage
-from rashomon.common.text import counted, counted_verdicts
+from rashomon.common.text import counted
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.outcome import Tally
@@ -129,3 +130,11 @@ def saved_names(state: SearchState) -> dict[int, str]:
     for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
         name_by_subject.setdefault(finding.subject, finding.best.choice.system)
     return dict(sorted(name_by_subject.items()))
+
+
+def counted_verdicts(verdicts: Counter[str]) -> list[str]:
+    """Format each verdict with its count, the most frequent first: `2 violations`, `1 valid`."""
+    return [
+        counted(count, verdict, "violations" if verdict == "violation" else verdict)
+        for verdict, count in verdicts.most_common()
+    ]
