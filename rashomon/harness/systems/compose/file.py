@@ -145,7 +145,7 @@ class ComposeFile:
         )
         unavailable = {name: self._why_unavailable(name) for name in self._defined if name not in names}
         reserved = frozenset(name for name in names if _is_reserved(name, [leader_role]))
-        proxies = (name for name in names if "toxiproxy" in f"{name} {self._defined[name].base_image}")
+        proxies = (name for name in names if "toxiproxy" in f"{name} {self._service(name).base_image}")
         toxiproxies = frozenset(container for name in proxies for container in names[name])
         return ServiceMap(names, others, links, reserved, unavailable, toxiproxies)
 
