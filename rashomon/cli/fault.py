@@ -90,7 +90,9 @@ def _option_for(key: str, field: FieldInfo) -> click.Option:
     sentences = [f"{description[:1].upper()}{description[1:]}."] if description else []
     if not field.is_required():
         default = field.get_default(call_default_factory=True)
-        sentences.append(f"Default: {default if isinstance(default, str) else json.dumps(default, default=str)}.")
+        sentences.append(
+            f"Default: {default if default and isinstance(default, str) else json.dumps(default, default=str)}."
+        )
     if kind is bool:
         return click.Option([f"--{flag}/--no-{flag}", key], default=None, help=" ".join(sentences))
     choices = get_args(kind) if get_origin(kind) is Literal else ()

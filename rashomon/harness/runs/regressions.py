@@ -136,6 +136,7 @@ def run_in_turns(repeated_by_name: Mapping[str, RepeatedCase], deadline: float, 
             timer.cancel()
         if is_interruptible and time.monotonic() >= deadline:
             runner.interrupt.clear()
+            runner.notes.append(f"{repeated.case.case}: the time ended during this run. Raise --minutes.")
         waiting.append((number, repeated))
     for repeated in selected:
         if repeated.runs:

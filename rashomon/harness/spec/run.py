@@ -199,7 +199,8 @@ class RunSpec(ExtensibleSpec):
     )
     skip_idle_time: bool = Field(
         default=False,
-        description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
+        description="Whether a run moves on to the next fault as soon as the system has reacted. "
+        "The times of the faults and `duration_seconds` are then only upper limits. A fault ends once "
         "clients have worked under a new leader, and the run moves on once all replicas serve again. The faults end when a "
         "replica crashes. In a pause of ten seconds or more between two faults, the recent keys are read back from every "
         "replica, and the faults go on only if the cluster works again. "

@@ -87,8 +87,8 @@ class KeyedOptions(WorkloadOptions):
         default=200,
         ge=1,
         le=10_000,
-        description="The number of keys that are read first after all faults are healed. Up to 100 times as many keys with "
-        "acknowledged changes are read afterwards.",
+        description="The number of keys with which the final reads begin, before they read up to 100 times as many keys with "
+        "acknowledged changes.",
     )
     odd_values: Share = Field(
         default=0.1,

@@ -174,6 +174,7 @@ class TestArm64:
             [
                 "all lose power",
                 "the leader loses power",
+                "a follower loses power",
                 "a replica takes over after a power loss",
                 "the leader's clock jumps forwards",
                 "the leader's clock jumps backwards",
