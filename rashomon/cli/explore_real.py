@@ -41,7 +41,6 @@ from rashomon.common.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.common.files import locked
 from rashomon.common.text import capitalize, counted
 from rashomon.faults.membership import without_requirements
-from rashomon.flows.search_state import is_recording
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import consistency_as_json
@@ -299,7 +298,9 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.pattern_names), 'fault pattern')}{within}"
-        kinds = Counter("recording" if is_recording(subject, options) else "flow" for options in subject.flow_options)
+        kinds = Counter(
+            "recording" if subject.is_recording(options["flow"]) else "flow" for options in subject.flow_options
+        )
         parts = [counted(total, kind) for kind, total in kinds.items()]
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]

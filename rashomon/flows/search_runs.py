@@ -39,7 +39,6 @@ from rashomon.flows.search_state import (
     FlowState,
     FlowViolation,
     UnfinishedFlow,
-    is_recording,
     number_of_finding,
 )
 from rashomon.harness.report.summary import flow_notes
@@ -73,7 +72,7 @@ class RaceSearch(FlowSearch):
         self._state = state
         self._progress = state.flows if isinstance(state.flows, FlowState) else FlowState()
         state.flows = self._progress
-        if any(is_recording(subject, options) for subject in subjects for options in subject.flow_options):
+        if any(subject.is_recording(options["flow"]) for subject in subjects for options in subject.flow_options):
             self.reserved_share = _SHARE_FOR_CHECKS
         self._minutes_left_by_key: dict[str, int] = {}
         """The estimated time for the rest of the recordings that this invocation has left unfinished."""
@@ -86,7 +85,7 @@ class RaceSearch(FlowSearch):
             self._started &= {trial.pattern_key for trial in self._all_trials() if self._is_recording(trial)}
 
     def _is_recording(self, trial: Trial) -> bool:
-        return is_recording(self._subjects[trial.subject], trial.choice.workload_options)
+        return self._subjects[trial.subject].is_recording(trial.choice.workload_options["flow"])
 
     def trials(self) -> Iterator[FlowRun]:
         position_by_key = {key: position for position, key in enumerate(self._progress.decided_runs)}
@@ -105,7 +104,7 @@ class RaceSearch(FlowSearch):
                     continue
                 seconds = subject.entry.get("duration_seconds", _MAX_SECONDS)
                 choice = replace(_choice_of(subject, options, self._state.seed, faults), seconds=seconds)
-                kind = "the recording" if is_recording(subject, options) else "the flow"
+                kind = "the recording" if subject.is_recording(options["flow"]) else "the flow"
                 words = [kind, options["flow"], *options.get("pair", ())]
                 if has_faults:
                     words.append("with faults")

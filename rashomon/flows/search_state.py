@@ -11,7 +11,6 @@ from pydantic import BaseModel
 from rashomon.checking.history.flow_trials import FindingKey, PairProgress, Schedule, UnfinishedRecording
 from rashomon.faults.traits import OptionsByName
 from rashomon.search.real.state import SearchFinding, SearchState
-from rashomon.search.real.subject import Subject
 from rashomon.search.real.trials import RunOutcome, Trial
 
 
@@ -54,6 +53,10 @@ class FlowOutcome(RunOutcome):
     """The notes of the `flows` checker."""
     limits: Sequence[str] = ()
     """The notes that limit the verdict: all those of a valid run, and otherwise the reasons for an early end."""
+
+    @property
+    def has_flow_findings(self) -> bool:
+        return bool(self.violations)
 
     @classmethod
     def of(cls, outcome: RunOutcome) -> FlowOutcome:
@@ -107,8 +110,3 @@ def number_of_finding(state: SearchState, subject: int, key: FindingKey) -> int 
         if finding.subject == subject and finding.key == key:
             return number
     return None
-
-
-def is_recording(subject: Subject, options: OptionsByName) -> bool:
-    """Return whether these options of the workload `flows` select a recording."""
-    return subject.system.http is not None and options["flow"] not in subject.system.http.flows

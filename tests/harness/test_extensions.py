@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from pydantic import BaseModel
 
 from rashomon.harness import extensions
 from rashomon.harness.campaign.extension_rules import ClusterRules, WorkloadRules
@@ -18,12 +19,20 @@ from rashomon.harness.runs.simulated_steps import SimulatedSteps
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import MAELSTROM_WORKLOADS, WORKLOADS, default_candidates, workloads_with_operation
 from rashomon.search.real.flow_search import FlowSearch
+from rashomon.search.real.state import SearchFinding
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from tests.support import ROOT
 
 OPTIONAL_PARTS = ("flows", "simulation")
 INTERFACES = {
-    WorkloadExtension: {"rules": WorkloadRules, "phases": Phases, "report": ReportSection, "search": FlowSearch},
+    WorkloadExtension: {
+        "rules": WorkloadRules,
+        "phases": Phases,
+        "report": ReportSection,
+        "search": FlowSearch,
+        "finding": SearchFinding,
+        "progress": BaseModel,
+    },
     ClusterExtension: {"rules": ClusterRules, "steps": SimulatedSteps, "system": System},
 }
 DESCRIPTION = """

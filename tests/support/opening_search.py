@@ -24,5 +24,5 @@ def next_opening_trial(search, *arguments, **options):
 if __name__ == "__main__":
     Search.next_trial = next_opening_trial
     PatternSearch.first_pass = early_patterns
-    PatternSearch.trials = PointSearch.trials = lambda search: iter(())
+    PatternSearch.trials = PointSearch.trials = lambda search, *running: iter(())
     main()

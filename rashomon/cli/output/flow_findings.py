@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING, cast
 
 from rich.console import Console
 from rich.markup import escape
@@ -10,10 +11,13 @@ from rich.markup import escape
 from rashomon.checking.history.flow_trials import FindingKey
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import print_indented, print_line, print_plain
-from rashomon.flows.search_state import FlowFinding, FlowOutcome, flow_findings, number_of_finding
 from rashomon.harness.mappings import without_keys
 from rashomon.search.real.search import Search
-from rashomon.search.real.trials import Trial
+from rashomon.search.real.state import SearchState
+from rashomon.search.real.trials import RunOutcome, Trial
+
+if TYPE_CHECKING:  # a search without flows does not import their package
+    from rashomon.flows.search_state import FlowFinding
 
 
 class FlowPrinter:
@@ -31,6 +35,8 @@ class FlowPrinter:
 
     def announce(self, subject: int, key: FindingKey, sentence: str) -> None:
         """Print a finding of the run that is in progress."""
+        from rashomon.flows.search_state import number_of_finding
+
         state = self._search.state
         number = number_of_finding(state, subject, key)
         if number is None:
@@ -41,8 +47,11 @@ class FlowPrinter:
             self.print_finding(number, sentence)
             self._out.print()
 
-    def finish_run(self, trial: Trial, outcome: FlowOutcome) -> None:
+    def finish_run(self, trial: Trial, outcome: RunOutcome) -> None:
         """Print the new limits of a flow's verdict, its report, and what has not been said yet about its findings."""
+        from rashomon.flows.search_state import FlowOutcome
+
+        outcome = FlowOutcome.of(outcome)
         plans = self._search.plans
         system = f"{plans[trial.subject].subject.name}: " if len(plans) > 1 else ""
         for note in outcome.notes:
@@ -75,8 +84,7 @@ class FlowPrinter:
 
     def unprinted_findings(self) -> dict[int, FlowFinding]:
         """Return the findings of earlier invocations that no run of this invocation has shown."""
-        findings = flow_findings(self._search.state)
-        return without_keys(findings, self._printed)
+        return without_keys(flow_findings(self._search.state), self._printed)
 
     def print_finding(self, number: int, sentence: str) -> None:
         _, _, details = sentence.partition("\n")
@@ -84,9 +92,14 @@ class FlowPrinter:
         print_indented(self._out, f"  {escape(details)}", "  ")
 
 
+def flow_findings(state: SearchState) -> dict[int, FlowFinding]:
+    """Return the findings of flows by their indexes among all findings of a search."""
+    return without_keys(cast("dict[int, FlowFinding]", dict(enumerate(state.findings))), state.real_findings)
+
+
 def describe_briefly(finding: FlowFinding) -> str:
     """Return the headline of a finding, and the field with the worst damage."""
-    from rashomon.flows.checkers.notes import listed  # a search without flows needs none of their checkers
+    from rashomon.flows.checkers.notes import listed
 
     damage = f" ({listed(finding.damage, 1)})" if finding.damage else ""
     return f"{_headline(finding.sentence)}{damage}"

@@ -9,13 +9,11 @@ from pathlib import Path
 from rich.console import Console
 
 from rashomon.checking.history.scenes import SCENE_SECONDS
-from rashomon.cli.output.flow_findings import FlowPrinter, describe_briefly
+from rashomon.cli.output.flow_findings import FlowPrinter, describe_briefly, flow_findings
 from rashomon.cli.output.real_progress import print_cause
 from rashomon.cli.output.terminal import print_line, print_plain
 from rashomon.common.text import counted
-from rashomon.flows.search_state import FlowRun, flow_findings
 from rashomon.harness.sources import source_of
-from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.search.analysis.summary import SearchSummary
 from rashomon.search.real.resume import campaign_path
@@ -95,11 +93,12 @@ def describe_example(search: Search, finding: SearchFinding) -> str:
 def describe_trial(search: Search, trial: Trial) -> str:
     case = search.case_of(trial)
     if WORKLOADS[case.workload.name].runs_flows:
+        from rashomon.flows.search_state import FlowRun
+
         faults = " with faults at each message" if case.nemesis.streams else ""
         rest = "the rest of " if isinstance(trial, FlowRun) and trial.settled is not None else ""
         name = case.workload.options["flow"]
-        http = make_system(case.system.name).http
-        kind = "flow" if http and name in http.flows else "recording"
+        kind = "recording" if search.subjects[trial.subject].is_recording(name) else "flow"
         return f"{rest}the {kind} {name}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"

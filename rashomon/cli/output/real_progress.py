@@ -15,7 +15,6 @@ from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, print_line, print_plain
 from rashomon.common.text import counted
-from rashomon.flows.search_state import FlowOutcome
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.run_result import RunResult
 from rashomon.search.budget import ExplorationBudget
@@ -64,8 +63,7 @@ def print_outcome(
 ) -> None:
     """Print the verdict of the latest run and its findings. Keep the latest title of each finding in `printed`."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    has_flow_findings = bool(FlowOutcome.of(outcome).violations)  # `FlowPrinter` prints them with their run
-    if has_flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
+    if outcome.has_flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     elif not (outcome.was_announced and outcome.verdict == "violation" and LOSSES.isdisjoint(outcome.anomalies)):
         # An announcement precedes the final reads, so it cannot have reported a loss.
@@ -86,7 +84,7 @@ def print_outcome(
     for sentence in summarize_accepted(outcome.guarantees.accepted if outcome.guarantees else ()):
         print_line(out, sentence)
     print_line(out, outcome.missed_chance, "yellow")
-    if outcome.verdict != "valid" and not (trial.examines_finding or has_flow_findings):
+    if outcome.verdict != "valid" and not (trial.examines_finding or outcome.has_flow_findings):
         print_plain(out, f"    run: {outcome.folder}")
 
 

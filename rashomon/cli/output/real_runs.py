@@ -25,7 +25,6 @@ from rashomon.cli.output.real_progress import (
 )
 from rashomon.cli.output.terminal import LiveDisplay, print_finding, print_indented, print_line
 from rashomon.common.text import counted, join_names
-from rashomon.flows.search_state import FlowOutcome
 from rashomon.search.analysis.consistency import describe_allowances
 from rashomon.search.analysis.coverage import describe_kinds, describe_left_out
 from rashomon.search.budget import ExplorationBudget
@@ -125,10 +124,9 @@ class SearchPrinter:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
         if contradiction := self.search.state.runs[-1].contradiction:
             print_indented(self.out, f"    {contradiction}", "    ")
-        flow_outcome = FlowOutcome.of(outcome)
         if trial.purpose == "flow":
-            self._flows.finish_run(trial, flow_outcome)
-        self._has_printed_finding = bool(flow_outcome.violations)
+            self._flows.finish_run(trial, outcome)
+        self._has_printed_finding = outcome.has_flow_findings
         plan = self.search.plans[trial.subject]
         for sentence in describe_allowances(plan.subject.allowances):
             if sentence not in describe_allowances(earlier_plan.subject.allowances):

@@ -84,13 +84,13 @@ class Scheduler:
         self, subjects: Sequence[Subject], plans: list[Plan], state: SearchState, regressions: Sequence[Trial]
     ) -> None:
         self.plans = plans
-        self.subjects = list(subjects)
+        self.subjects = subjects
         self.state = state
         self.confirmations = Confirmations(state)
         self.rechecks = Rechecks(state)
-        self.repeats = Repeats(self.subjects, state, regressions)
-        has_flows = any(subject.flow_options for subject in self.subjects)
-        self.flows = flow_search_class(has_flows)(self.subjects, state)
+        self.repeats = Repeats(subjects, state, regressions)
+        has_flows = any(subject.flow_options for subject in subjects)
+        self.flows = flow_search_class(has_flows)(subjects, state)
         self.steps = StepSearch(plans, state)
         self.points = PointSearch(plans, state)
         self.patterns = PatternSearch(plans, state)

@@ -146,6 +146,10 @@ class Subject:
     def _keys_of(self, allowances: Allowances) -> Entry:
         return without_empty({**vars(allowances), "levels": {**self.fixed_keys.get("levels", {}), **allowances.levels}})
 
+    def is_recording(self, flow: str) -> bool:
+        """Return whether a name of the workload `flows` selects a recording."""
+        return self.system.http is not None and flow not in self.system.http.flows
+
     def missing_roles(self, has_shown_leader: bool) -> list[str]:
         """Return the targets of the playbook for which a fault hits a random replica instead."""
         if self.system.leader_role is None and not has_shown_leader:

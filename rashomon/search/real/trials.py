@@ -138,6 +138,11 @@ class RunOutcome:
     """The result of `suspects_of` for the findings in `sentences`, if the run had crash points."""
 
     @property
+    def has_flow_findings(self) -> bool:
+        """Whether the run showed findings of flows, which are printed with their run."""
+        return False
+
+    @property
     def has_accepted(self) -> bool:
         return bool(self.guarantees and self.guarantees.accepted)
 

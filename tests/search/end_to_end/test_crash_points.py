@@ -153,6 +153,7 @@ def test_the_kept_files_repeat_a_failed_start_with_the_server_alone(tmp_path):
     (crash,) = [finding["crash"] for check in results["checks"] for finding in check["findings"]]
     assert re.search(r"journal with a \d+-byte tail of zeros at offset \d+.* ext4", crash["states"][0])
     (kept,) = crash["kept"]
+    subprocess.run(["tar", "-xf", kept["archive"]], cwd=tmp_path / "run", check=True)
     server = subprocess.run(
         ["sh", "-c", kept["command"]], cwd=tmp_path / "run" / kept["path"], capture_output=True, timeout=60, check=False
     )

@@ -24,9 +24,10 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.docker.compose import BuildError, run_compose
 from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
-from rashomon.harness.clusters.hosts.docker.engine import Container, DockerHost, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.clusters.hosts.docker.holder import PYTHON, network_holder
+from rashomon.harness.clusters.hosts.docker.host import DockerHost
 from rashomon.harness.clusters.hosts.docker.image_files import copy_directory, unpack_service
 from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess, check_outside_access, warn_of_accesses
 from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks

@@ -28,7 +28,8 @@ from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import READY_SECONDS
 from rashomon.harness.clusters.detached.controller_client import stop_container_controller
 from rashomon.harness.clusters.hosts.docker import compose, own_images
-from rashomon.harness.clusters.hosts.docker.engine import Container, DockerHost, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.host import DockerHost
 from rashomon.harness.clusters.hosts.docker.layout import (
     TOXIPROXY,
     listen_port,

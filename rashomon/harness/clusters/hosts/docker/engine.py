@@ -6,7 +6,6 @@ import os
 import re
 import tarfile
 import time
-from abc import abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -28,7 +27,6 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
-from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
 from rashomon.secrets.redact import redact, redact_line
@@ -512,33 +510,3 @@ def _as_cluster_error(failure: str) -> Iterator[None]:
 def _reason(error: BaseException) -> str:
     """Return the engine's explanation, or else the cause of the error, on one line."""
     return str(getattr(error, "explanation", None) or root_cause_message(error)).strip().partition("\n")[0]
-
-
-class DockerHost(Host):
-    """A host whose replicas are containers."""
-
-    _engine: Engine | None = None
-
-    @property
-    def engine(self) -> Engine:
-        if self._engine is None:
-            raise ClusterError("the cluster is not up")
-        return self._engine
-
-    @abstractmethod
-    def container(self, name: str, /) -> Container: ...
-
-    def pause(self, replica: str) -> None:
-        self.engine.call("pause", self.container(replica))
-
-    def resume(self, replica: str) -> None:
-        self.engine.call("unpause", self.container(replica))
-
-    def _await_kill(self, replica: str, seconds: float = 10.0) -> None:
-        if not wait_until(lambda: self.state(replica) == "down", seconds):
-            raise ClusterError(f"{replica} is still running {seconds:.0f} s after docker kill")
-
-    def _close_engine(self) -> None:
-        if self._engine:
-            self._engine.close()
-            self._engine = None
