@@ -33,11 +33,17 @@ def run(directory: Path, variant: str, **options: Any) -> tuple[str, list[Record
     (directory / "store.yaml").write_text(yaml.safe_dump(description))
     campaign = {
         "systems": "store.yaml",
-        "workloads": {"register": {"cas": 0}},
+        # A forwarder repeats one request for a whole fault, and only a write can show the bug. So there are many of both.
+        "workloads": {"register": {"cas": 0, "write": 8}},
         "faults": {
-            "lose-response": {"links": "replicas", "at_seconds": [0.5, 2.5, 4.5], "for_seconds": 1.5, **options}
+            "lose-response": {
+                "links": "replicas",
+                "at_seconds": [0.5 + 1.5 * n for n in range(8)],
+                "for_seconds": 1,
+                **options,
+            }
         },
-        "duration_seconds": 7,
+        "duration_seconds": 13,
     }
     (directory / "late.yaml").write_text(yaml.safe_dump(campaign))
     (result,) = rashomon.run(directory / "late.yaml", results=directory / "results").runs
