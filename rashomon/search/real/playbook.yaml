@@ -44,7 +44,10 @@ patterns:
     faults: {partition: {shape: isolate, target: follower, block: drop}}
     once_for_seconds: 3
     hits_each_replica: true
-  a follower is paused: {faults: {pause: {target: follower}}, once_for_seconds: 2, hits_each_replica: true}
+  a follower is paused:  # a blocked reader must time out during the pause, and then read a write that the follower has missed
+    faults: {pause: {target: follower}}
+    once_for_seconds: 4
+    hits_each_replica: true
   a follower is killed: {faults: {kill: {target: follower, power: false}}, once_for_seconds: 2, hits_each_replica: true}
   the leader is isolated for long:
     faults: {partition: {shape: isolate, target: leader}}
