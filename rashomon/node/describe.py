@@ -115,8 +115,11 @@ def _entry(value: Any) -> str:
 
 def _effect(value: Any) -> str:
     """Format an operation's effect `[key, value]` as a phrase such as `k0.0: 17`."""
-    if isinstance(value, list | tuple) and len(value) == 2 and isinstance(value[0], str):
-        return f"{value[0]}: {_json_value(value[1])}"
+    match value:
+        case [str(key), None]:
+            return f"{key}: no value"
+        case [str(key), new]:
+            return f"{key}: {_json_value(new)}"
     return "no change" if value is None else _json_value(value)
 
 

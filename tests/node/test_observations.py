@@ -83,6 +83,7 @@ def test_every_protocol_has_a_promised_case() -> None:
         ("view-rank", (3, 1), "view 3 of n1"),
         ("view-rank", (0, 0), snapshot("view 0 of nobody")),
         ("effect", ["k0", 17], "k0: 17"),
+        ("effect", ["k0", None], "k0: no value"),
         ("effect", None, "no change"),
         ("state-digest", "abc", snapshot("a state with digest abc")),
         ("state-digest", ["abc", 17], snapshot("a machine with digest abc and a client table with digest 00000011")),

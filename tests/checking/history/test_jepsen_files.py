@@ -273,7 +273,7 @@ def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_kno
             for operation in record.operations
         ]
         assert operations(tmp_path / "out.edn") == expected, where
-        verdict = check(record, name, verdict_only=True).verdict
+        verdict = check(record, name, verdict_only=True, literal=True).verdict
         assert check(tmp_path / "out.edn", name, verdict_only=True, literal=True).verdict == verdict, where
         seen = re.sub(r", :(key|time|index|error|rashomon/\w+) .*", "}", (tmp_path / "out.edn").read_text())
         (tmp_path / "seen.edn").write_text(seen)
