@@ -141,6 +141,8 @@ def _update(value: Any) -> str:
     if isinstance(effect, dict):
         return f"{request} is {_json_value(effect)}"
     key, change = effect
+    if change is None:
+        return f"{request} deletes {key}"
     parts = change if isinstance(change, list) else [change]
     return f"{request} changes {key}: {' '.join(part if isinstance(part, str) else json.dumps(part) for part in parts)}"
 
