@@ -37,6 +37,7 @@ from pydantic import ValidationError
 from rashomon.checking.checkers.checker import Checker, CheckOptions
 from rashomon.checking.checkers.isolation.sql_runs import PARTS
 from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.run.final_reads import final_reads_begin
 from rashomon.checking.history.events import Event, HistoryWriter
 from rashomon.checking.history.validate import validate
 from rashomon.common.errors import BadInput, RashomonError, RunFailed
@@ -252,6 +253,8 @@ class _Run:
             cancelled=lambda: self.cancel_checks.is_set() or (self.interrupt.is_set() and not was_interrupted),
         )
         options = replace(options, limits=limits)
+        if was_interrupted and final_reads_begin(history) is None:  # a write that reads have missed may only be late
+            options = replace(options, skips_final_reads=True)
         record.audit = record.audit or validate(history)
         if history and not record.audit:
             statuses = partial(saved_statuses, self.directory)

@@ -463,6 +463,21 @@ def test_an_interruption_ends_the_work_and_everything_is_kept(tmp_path: Path) ->
 
 
 @pytest.mark.slow
+def test_a_run_that_is_interrupted_before_its_final_reads_calls_no_write_lost(tmp_path, monkeypatch):
+    calls = [("write", 1, None), ("write", 2, None), *[("read", None, 1)] * 10]
+    history = []
+    for f, value, result in calls:
+        operation = {"process": 0, "f": f, "key": "k", "value": value, "replica": "n1"}
+        history += [{**operation, "type": "invoke"}, {**operation, "type": "ok", "result": result}]
+    history = [{**event, "index": index, "time": index * 1000} for index, event in enumerate(history)]
+    monkeypatch.setattr("rashomon.harness.runs.results.RunRecord.saved_history", lambda record: history)
+    interrupt = threading.Event()
+    spec = spec_of(checks={"checkers": ["linearizable"]})
+    results = execute(tmp_path / "run", spec, None, Watcher("working", interrupt.set), interrupt)
+    assert results["anomalies"] == ["stale read"]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["setting up", "working", "healing", "recovering", "final reads", "stopping"])
 def test_an_interruption_in_any_phase(tmp_path: Path, phase: str) -> None:
     interrupt = threading.Event()
