@@ -298,9 +298,7 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.pattern_names), 'fault pattern')}{within}"
-        kinds = Counter(
-            "recording" if subject.is_recording(options["flow"]) else "flow" for options in subject.flow_options
-        )
+        kinds = Counter(subject.kind_of_flow(options["flow"]) for options in subject.flow_options)
         parts = [counted(total, kind) for kind, total in kinds.items()]
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]

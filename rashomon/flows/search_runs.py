@@ -72,7 +72,8 @@ class RaceSearch(FlowSearch):
         self._state = state
         self._progress = state.flows if isinstance(state.flows, FlowState) else FlowState()
         state.flows = self._progress
-        if any(subject.is_recording(options["flow"]) for subject in subjects for options in subject.flow_options):
+        kinds = {subject.kind_of_flow(options["flow"]) for subject in subjects for options in subject.flow_options}
+        if "recording" in kinds:
             self.reserved_share = _SHARE_FOR_CHECKS
         self._minutes_left_by_key: dict[str, int] = {}
         """The estimated time for the rest of the recordings that this invocation has left unfinished."""
@@ -85,7 +86,7 @@ class RaceSearch(FlowSearch):
             self._started &= {trial.pattern_key for trial in self._all_trials() if self._is_recording(trial)}
 
     def _is_recording(self, trial: Trial) -> bool:
-        return self._subjects[trial.subject].is_recording(trial.choice.workload_options["flow"])
+        return self._subjects[trial.subject].kind_of_flow(trial.choice.workload_options["flow"]) == "recording"
 
     def trials(self) -> Iterator[FlowRun]:
         position_by_key = {key: position for position, key in enumerate(self._progress.decided_runs)}
@@ -104,8 +105,7 @@ class RaceSearch(FlowSearch):
                     continue
                 seconds = subject.entry.get("duration_seconds", _MAX_SECONDS)
                 choice = replace(_choice_of(subject, options, self._state.seed, faults), seconds=seconds)
-                kind = "the recording" if subject.is_recording(options["flow"]) else "the flow"
-                words = [kind, options["flow"], *options.get("pair", ())]
+                words = ["the", subject.kind_of_flow(options["flow"]), options["flow"], *options.get("pair", ())]
                 if has_faults:
                     words.append("with faults")
                 trial = FlowRun("flow", number, choice, " ".join(words))

@@ -98,7 +98,7 @@ def describe_trial(search: Search, trial: Trial) -> str:
         faults = " with faults at each message" if case.nemesis.streams else ""
         rest = "the rest of " if isinstance(trial, FlowRun) and trial.settled is not None else ""
         name = case.workload.options["flow"]
-        kind = "recording" if search.subjects[trial.subject].is_recording(name) else "flow"
+        kind = search.subjects[trial.subject].kind_of_flow(name)
         return f"{rest}the {kind} {name}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"

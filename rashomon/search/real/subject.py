@@ -146,9 +146,9 @@ class Subject:
     def _keys_of(self, allowances: Allowances) -> Entry:
         return without_empty({**vars(allowances), "levels": {**self.fixed_keys.get("levels", {}), **allowances.levels}})
 
-    def is_recording(self, flow: str) -> bool:
-        """Return whether a name of the workload `flows` selects a recording."""
-        return self.system.http is not None and flow not in self.system.http.flows
+    def kind_of_flow(self, name: str) -> str:
+        """Return whether a name of the workload `flows` selects a `flow` or a `recording`."""
+        return "flow" if self.system.http is None or name in self.system.http.flows else "recording"
 
     def missing_roles(self, has_shown_leader: bool) -> list[str]:
         """Return the targets of the playbook for which a fault hits a random replica instead."""
