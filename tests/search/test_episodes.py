@@ -47,12 +47,14 @@ def after_opening(search):
     return trial
 
 
-def test_two_runs_have_each_kind_of_fault_and_only_the_second_is_traced(tmp_path):
+def test_three_short_runs_have_each_kind_of_fault_and_only_the_second_is_traced(tmp_path):
     search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock]\n"))
-    first, second, *_ = map(search.case_of, first_pass(search))
-    assert planned_kinds(first) == ["network", "pause", "crash", "restart", "clock"]
-    assert len(first.nemesis.streams) == 5
-    assert (first.needs_sync_tracing, planned_kinds(second)) == (False, ["network", "power loss"])
+    cases = list(map(search.case_of, first_pass(search)[:3]))
+    assert [(planned_kinds(case), len(case.nemesis.streams), case.needs_sync_tracing) for case in cases] == [
+        (["network", "crash"], 2, False),
+        (["power loss"], 1, True),
+        (["network", "pause", "restart", "clock"], 5, False),
+    ]
 
 
 def test_a_slow_cluster_plays_more_patterns_than_a_fast_one(tmp_path):

@@ -96,7 +96,7 @@ def test_the_kinds_of_run_take_turns():
     for number in range(10):
         names.append(next(search.trials()).words)
         record(search, names[-1], tried=[A._replace(point=f"point {number}")])
-    assert names == [ALONE, ALONE_POWER, ALONE, ALONE, ONE, STOPS, ALL, ONE, ALL_POWER, ALONE]
+    assert names == [ALONE, ALONE_POWER, ONE, ALONE, ALONE, STOPS, ALL, ONE, ALL_POWER, ALONE]
 
 
 def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_share():

@@ -71,6 +71,19 @@ def test_the_generator_reaches_each_situation(tmp_path):
     assert [fit_choice(choice, search.subjects[0]) for choice in choices] == choices
 
 
+def test_some_episodes_have_slow_links_from_before_their_first_fault_until_their_end(tmp_path):
+    search = search_of(describe(tmp_path, leader=SURVIVES))
+    episodes = [episode for episode in episodes_of(search, random_runs(search, 8)) if len(episode) > 1]
+    slow = [
+        episode
+        for episode in episodes
+        if episode[0].options.get("latency_ms") == 25
+        and episode[0].at_seconds < episode[1].at_seconds
+        and episode[0].until_seconds == pytest.approx(max(fault.until_seconds for fault in episode[1:]), abs=0.02)
+    ]
+    assert 0.2 < len(slow) / len(episodes) < 0.6
+
+
 def test_faults_overlap_only_if_one_case_of_the_campaign_has_them(tmp_path):
     faults = [{"both": ["partition", "pause"]}, "kill"]
     search = search_of(describe(tmp_path), faults=faults)

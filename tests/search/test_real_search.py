@@ -34,8 +34,8 @@ from tests.support.wired import require_networks
 pytestmark = pytest.mark.slow
 
 ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
-OPENING = 5
-"""The patterns for a partition, a crash, a power loss, a pause and a clean stop."""
+OPENING = 6
+"""The patterns for a partition, a crash, a power loss, a pause, a clean stop and a failover on slow links."""
 NEEDS_OTHER_SYSTEM = {"replace", "message-loss", "reorder", "duplicate"}
 POSSIBLE_PATTERNS = {name for name, pattern in PATTERNS.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
 VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
@@ -234,7 +234,7 @@ def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 2
     assert search.outcome().tallies[0].reason == snapshot(
-        "the only run with the workload queue proved nothing; run 6: no enqueue succeeded"
+        "the only run with the workload queue proved nothing; run 7: no enqueue succeeded"
     )
 
 
@@ -317,7 +317,7 @@ def test_all_smaller_versions_are_campaigns(tmp_path):
         for change, smaller in smaller_versions(choice):
             assert search.subjects[0].case(smaller) != search.subjects[0].case(choice)
             changes[change.split()[0]] += 1
-    assert {"the", "without", "each", "half", "2", "3", "4", "10", "33"} == set(changes)
+    assert {"the", "without", "each", "half", "3", "4", "10", "33"} == set(changes)
 
 
 def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_path):

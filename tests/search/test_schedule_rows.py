@@ -129,11 +129,6 @@ def test_the_end_of_the_budget_goes_to_repetitions():
     assert chosen("repeats.trials", PROMISING, is_budget_ending=True) == ("repeats.trials", "patterns")
 
 
-def test_every_fourth_run_among_the_patterns_has_random_episodes():
-    sources = [chosen("patterns.with_known_values", "patterns.trials", after=["shape"] * runs) for runs in range(1, 9)]
-    assert [number for number, source in enumerate(sources, 1) if source == ("patterns.trials", "patterns")] == [4, 8]
-
-
 @pytest.mark.parametrize(
     ("used", "limit", "expected"), [(7.9, 10, False), (8, 10, True), (11, 10, True), (1000, None, False)]
 )

@@ -21,7 +21,7 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.spec.run import RunSpec
 
 _PAUSE_SECONDS = 0.5
-_MAX_CHECKING_FRACTION = 0.2  # of the elapsed time; checking competes with the clients for the processor
+_MAX_CHECKING_FRACTION = 0.1  # of the elapsed time; checking competes with the clients for the processor
 
 
 @runtime_checkable

@@ -192,21 +192,26 @@ class PatternSearch:
         state.shapes_with_findings = [key for key in state.shapes_with_findings if key not in keys]
 
     def with_later_patterns(self, trial: Trial, running: Collection[Trial], seconds_left: float) -> Trial:
-        """Return the run of a pattern with further patterns as its episodes. A system's first run has only the opening."""
+        """Return the run of a pattern with further patterns as its episodes.
+
+        The opening keeps its order, and has no other patterns. Its first run is thus short, and other clusters start early.
+        """
         plan = self._plans[trial.subject]
         if not (trial.is_first_pass and trial.confirms is None and _may_share_run(plan, trial)):
             return trial
         busy = {pattern.pattern_key for other in (trial, *running) for pattern in (other, *other.later)}
         failover_seconds = plan.learned.failover_seconds or 0.0
-        is_first = trial.subject not in self._state.seconds_by_subject
-        for later in self.openings() if is_first else self.with_known_values():
+        for later in self.openings() if trial.is_opening else self.with_known_values():
             is_full = expected_seconds(trial.choice, failover_seconds) >= plan.run_seconds
             if is_full or any(leaves_trace(fault) for fault, _ in trial.choice.named_faults):
                 break
-            can_follow = later.pattern_key not in busy and _can_follow(plan, trial, later)
-            choice = plan.extended(trial.choice, later.choice) if can_follow else None
+            if later.pattern_key in busy:
+                continue
+            choice = plan.extended(trial.choice, later.choice) if _can_follow(plan, trial, later) else None
             if choice and expected_seconds(choice, failover_seconds) <= seconds_left:
                 trial = replace(trial, choice=choice, later=(*trial.later, later))
+            elif trial.is_opening:
+                break
         return trial
 
     def _count_pattern(self, trial: Trial, outcome: RunOutcome) -> None:

@@ -31,6 +31,7 @@ from rashomon.search.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.search.real.episodes import joined
 from rashomon.search.real.playbook import (
     CLUSTER_PATTERNS,
+    FAILOVER_RACE,
     FAULTS_BETWEEN_REPLICAS,
     FENCED_PROMOTIONS,
     FIRST_OF_THEIR_KIND,
@@ -263,12 +264,18 @@ class Plan:
 
     def _opening(self) -> list[str]:
         """Return the first patterns in order."""
-        kinds = self._patterns_for_other_kinds()
-        kinds.sort(key=lambda name: any(map(leaves_trace, self._patterns[name].faults)))  # it ends its run
+        kinds = [*self._patterns_for_other_kinds(), FAILOVER_RACE]
+        kinds.sort(key=lambda name: any(map(leaves_trace, self.pattern_of(name).faults)))  # it ends its run
         promotion = [name for name in self.pattern_names if name in PROMOTIONS][:1]
-        first = [*promotion, *self.subject.mild_patterns, *self._first_patterns, *kinds]
-        names = dict.fromkeys((*first, *self._late_takeovers, *self._router_patterns))
-        return [name for name in names if name in self.pattern_names]
+        names = [
+            *promotion,
+            *self.subject.mild_patterns,
+            *self._first_patterns,
+            *kinds,
+            *self._late_takeovers,
+            *self._router_patterns,
+        ]
+        return [name for name in dict.fromkeys(names) if name in self.pattern_names]
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
         """Return a short run of the first workload with an additional pattern, or None if it is impossible."""
@@ -288,11 +295,10 @@ class Plan:
         chosen = []
         for name in (*(name for name in FIRST_OF_THEIR_KIND if name in self.pattern_names), *self.pattern_names):
             kinds = self.kinds_of(name)
-            if len(kinds) == 1 and not kinds <= covered:
-                pattern = self._patterns[name]
-                if not (pattern.is_heavy or pattern.varies_values):
-                    chosen.append(name)
-                    covered |= kinds
+            pattern = self.pattern_of(name)
+            if len(kinds) == 1 and not (kinds <= covered or pattern.is_heavy or pattern.varies_values):
+                chosen.append(name)
+                covered |= kinds
         return chosen
 
     def second_try(self, name: str, first: RunChoice) -> RunChoice:

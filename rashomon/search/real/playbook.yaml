@@ -35,11 +35,17 @@ patterns:
     partition: {shape: isolate, target: leader}
   the leader is paused:
     pause: {target: leader}
+  a failover on slow links:  # without latency, hardly any message is on its way when the partition begins
+    faults: {latency: &slight {latency_ms: 25}, partition: {shape: isolate, target: leader, for_seconds: 4}}
+    once_for_seconds: 1
   several failovers:  # many bugs are races during a failover
     faults: {partition: {shape: isolate, target: leader}}
     once_for_seconds: 4
     afterwards: [&isolation {partition: {shape: isolate, target: leader, for_seconds: 4}}, *isolation]
     best_workload: register
+  one follower does not hear the leader:
+    faults: {partition: {from: leader, to: follower}}
+    once_for_seconds: 6
   a follower is isolated silently:  # requests time out, whereas the long partitions refuse them at once
     faults: {partition: {shape: isolate, target: follower, block: drop}}
     once_for_seconds: 3
@@ -49,6 +55,14 @@ patterns:
     once_for_seconds: 4
     hits_each_replica: true
   a follower is killed: {faults: {kill: {target: follower, power: false}}, once_for_seconds: 2, hits_each_replica: true}
+  the leader loses power:
+    faults: {kill: {target: leader, power: true}}
+    once_for_seconds: 6
+  a follower loses power: {faults: {kill: {target: follower, power: true}}, once_for_seconds: 2, hits_each_replica: true}
+  a replica takes over after a power loss:  # the old leader cannot repair the others
+    faults: {partition: {shape: isolate, target: leader}, kill: {target: all, power: true, for_seconds: 0.5}}
+    once_for_seconds: 6
+    overlap_at: 0.05
   the leader is isolated for long:
     faults: {partition: {shape: isolate, target: leader}}
     once_for_seconds: 22
@@ -111,9 +125,6 @@ patterns:
     partition: {shape: one-way, target: leader, direction: outgoing}
   the leader hears nobody:
     partition: {shape: one-way, target: leader, direction: incoming}
-  one follower does not hear the leader:
-    faults: {partition: {from: leader, to: follower}}
-    once_for_seconds: 6
   one replica connects two sides:
     partition: {shape: bridge}
   all are restarted:
@@ -145,14 +156,6 @@ patterns:
   a member is replaced during a partition:
     faults: {partition: {shape: isolate, target: leader}, replace: {target: one, for_seconds: 2}}
     once_for_seconds: 4
-  the leader loses power:
-    faults: {kill: {target: leader, power: true}}
-    once_for_seconds: 6
-  a follower loses power: {faults: {kill: {target: follower, power: true}}, once_for_seconds: 2, hits_each_replica: true}
-  a replica takes over after a power loss:  # the old leader cannot repair the others
-    faults: {partition: {shape: isolate, target: leader}, kill: {target: all, power: true, for_seconds: 0.5}}
-    once_for_seconds: 6
-    overlap_at: 0.05
   all stop cleanly: {faults: {restart: {target: all, rolling: false}}, once_for_seconds: 0.1}
 
 # A search with the SQL client begins with these patterns, which last their whole time. On one machine, replicas lag too little
@@ -213,6 +216,10 @@ ballast_run:
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused, all stop cleanly]
+# The opening also has this pattern, because latency makes the races of a failover much more likely.
+failover_race: a failover on slow links
+# If that pattern is possible, some random episodes have this fault throughout.
+slow_links: {latency: *slight}
 
 # Many systems do not promise to survive these faults. They are tried only if the campaign lists them under `faults`, or the
 # description under `survives`.
@@ -269,6 +276,7 @@ between_replicas: [partition, packet-loss, latency, lose-response]
 cluster_patterns:
   - one replica connects two sides
   - several bridges
+  - a failover on slow links
   - the leader is replaced
   - a member is replaced during a partition
   - unreliable links between replicas
@@ -283,14 +291,14 @@ steps: {request: reset, response: lose-response}
 # lowest of all `turns` comes first.
 point_runs:
   the only replica crashes at each point:
-    {fault: kill, options: &crash {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3, 4]}
+    {fault: kill, options: &crash {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 4, 5]}
   the only replica loses power at each point:
     {fault: kill, options: &power-loss {target: all, power: true, for_seconds: 0.05}, is_alone: true, turns: [2]}
   one replica crashes at each point:
     fault: kill
     options: {power: false, for_seconds: 0.05}
     outage: {power: false, first_seconds: 1, every_seconds: 7, for_seconds: 4}
-    turns: [5, 8]
+    turns: [3, 8]
   all crash at each point: {fault: kill, options: *crash, avoids_transfers: true, turns: [7]}
   all lose power at each point: {fault: kill, options: *power-loss, turns: [9]}
   the only replica loses power between clean stops:

@@ -6,7 +6,8 @@ An episode has one to four faults. A later fault begins in one of two situations
                  ====
     just after ==== ==     once a change has succeeded again, while a replica is still catching up
 
-The seed also chooses the load of a run and its kinds of fault. A later episode meets a store that has compacted its log.
+Some episodes have slow links throughout. The seed also chooses the load of a run and its kinds of fault. A later episode
+meets a store that has compacted its log.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, NETWORK, P
 from rashomon.search.real.choice import FaultItem, RunChoice, schedule_of
 from rashomon.search.real.episodes import expected_seconds
 from rashomon.search.real.plan import KEY_OPTIONS, Plan
-from rashomon.search.real.playbook import ONE_KEY, RANDOM_RUN
+from rashomon.search.real.playbook import FAILOVER_RACE, ONE_KEY, RANDOM_RUN, SLOW_LINKS
 from rashomon.search.real.variants import Variant, lasting_for_failover
 
 _CLOCK = "clock"
@@ -116,6 +117,9 @@ def _random_faults(plan: Plan, menu: Sequence[_MenuFault], rng: random.Random) -
             previous.append((fault, start + seconds))
             end = max(end, start + seconds)
             yield item
+    if FAILOVER_RACE in plan.pattern_names and rng.random() < 0.4:  # latency widens every race between replicas
+        start = plan.quiet_seconds - 0.5
+        yield from plan.items(SLOW_LINKS, [start], end - start, rng)
 
 
 def _random_seconds(plan: Plan, fault: _MenuFault, rng: random.Random) -> float:

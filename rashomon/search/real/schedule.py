@@ -3,8 +3,8 @@
 `Scheduler._table` has phases, and each phase has rows. The next run is the first run of the first row that applies and has
 one:
 
-    opening          one episode for each kind of fault
-    patterns         the other fault patterns, the values and the ballast; crash points and random episodes get a share
+    opening          one episode for each kind of fault, and a failover on slow links
+    patterns         the other fault patterns, the values and the ballast; crash points get a share
     random episodes  every second run at crash points, as long as these reach new points
 
 With several systems, the one that has had the least time goes through the table first, so that they share the time evenly.
@@ -95,13 +95,10 @@ class Scheduler:
         self.points = PointSearch(plans, state)
         self.patterns = PatternSearch(plans, state)
 
-    def _table(
-        self, started: Sequence[Purpose], running: Collection[Trial], is_budget_ending: bool
-    ) -> dict[str, list[ScheduleRow]]:
+    def _table(self, running: Collection[Trial], is_budget_ending: bool) -> dict[str, list[ScheduleRow]]:
         """Return the rows of each phase."""
         patterns, points, repeats = self.patterns, self.points, self.repeats
         knows_workloads = all(trial.purpose != "first try" for trial in running)
-        is_turn_of_random = started.count("shape") % 4 == 0 and bool(patterns.first_pass())
         return {
             EARLIER_RESULTS: [
                 ScheduleRow(lambda: chain(self.confirmations.pending, self.rechecks.trials(), repeats.regressions))
@@ -116,8 +113,6 @@ class Scheduler:
                 ScheduleRow(points.promising_trials, every=2),
                 ScheduleRow(patterns.first_tries),
                 ScheduleRow(repeats.of_worst_finding, every=4),
-                # A short search would otherwise never meet the situations that only the generator creates.
-                ScheduleRow(partial(patterns.trials, running), when=knows_workloads and is_turn_of_random),
                 ScheduleRow(
                     lambda: chain(patterns.with_known_values(), patterns.value_tests(), patterns.with_ballast()),
                     when=knows_workloads,
@@ -126,7 +121,6 @@ class Scheduler:
             LAST_PHASE: [
                 ScheduleRow(lambda: chain(repeats.trials(), repeats.of_worst_finding())),
                 ScheduleRow(repeats.reductions, every=1 if is_budget_ending else 2),
-                ScheduleRow(points.promising_trials, every=2),
                 ScheduleRow(points.trials, every=8),
                 # The other sources lose their shares if the campaign allows no random run.
                 ScheduleRow(
@@ -154,7 +148,7 @@ class Scheduler:
             started = [run.purpose for run in self.state.runs if run.subject == subject]
             started += [trial.purpose for trial in running if trial.subject == subject]
             started = [purpose for purpose in started if purpose != "first try"]
-            for phase, rows in self._table(started, running, is_budget_ending).items():
+            for phase, rows in self._table(running, is_budget_ending).items():
                 for row in rows:
                     if trial := row.next_trial(started, running, None if phase == EARLIER_RESULTS else subject, fits):
                         share = seconds_left / len(self.plans) - overhead_seconds(self.state, trial.subject)

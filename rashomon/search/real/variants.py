@@ -5,7 +5,7 @@
     light      10 clients     .====..====..           two short faults
     heavy      100 clients    ..============....      one long fault, during which the other replicas compact their logs
     contended  12 clients                             random episodes, with overlapping requests on one key
-    quiet      6 clients                              random episodes, with so few writes that no replica needs a snapshot
+    quiet      30 clients                             random episodes, with so few writes that no replica needs a snapshot
 
 All but the heavy runs have `skip_idle_time`, so their times are upper limits. The numbers of clients are upper limits too:
 see `Learned`.
@@ -42,7 +42,10 @@ _CLIENTS_BY_VARIANT = {
     "opening": {"concurrency": 30, "rate_per_second": 300},
     "heavy": {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5},
     "contended": {"concurrency": 12, "rate_per_second": 600},
-    "quiet": {"concurrency": 6, "rate_per_second": 40},
+    "quiet": {
+        "concurrency": 30,
+        "rate_per_second": 40,
+    },  # a cut-off leader collects one pending write from each of its clients
 }
 
 

@@ -172,10 +172,10 @@ class TestArm64:
         )
         assert list(plan.reason_by_skipped_pattern) == snapshot(
             [
-                "all lose power",
                 "the leader loses power",
                 "a follower loses power",
                 "a replica takes over after a power loss",
+                "all lose power",
                 "the leader's clock jumps forwards",
                 "the leader's clock jumps backwards",
                 "all disks are full",
