@@ -29,7 +29,7 @@ def test_a_slow_system_gets_as_much_time_as_a_fast_one(tmp_path):
         search.record(trial, replace(VALID, seconds=[30, 10][trial.subject]))
         slow, fast = (search.state.seconds_by_subject.get(subject, 0) for subject in (0, 1))
         assert abs(slow - fast) <= 30
-    assert 30 <= [run.subject for run in search.state.runs].count(0) <= 31
+    assert [run.subject for run in search.state.runs].count(0) == 31
 
 
 def test_a_search_names_the_ballast_before_it_has_tested_the_values(tmp_path):

@@ -31,6 +31,7 @@ from rashomon.checking.checkers.run.conditions import (
     interference_result,
 )
 from rashomon.checking.checkers.run.fault_evidence import FaultsChecker
+from rashomon.checking.checkers.run.final_reads import final_reads_begin
 from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
 from rashomon.checking.checkers.run.liveness import NO_PROGRESS, Liveness
 from rashomon.checking.checkers.run.loss_effects import mark_effects_of_losses
@@ -140,6 +141,11 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         has_ballast=spec.ballast_mib > 0,
         skips_final_reads=spec.probes_client,
     )
+
+
+def for_interrupted_run(options: CheckOptions, history: Sequence[Event]) -> CheckOptions:
+    """Return the options for a run that Ctrl-C has ended. Before the final reads, a missed write may only be late."""
+    return replace(options, skips_final_reads=True) if final_reads_begin(history) is None else options
 
 
 class Excuses(Protocol):

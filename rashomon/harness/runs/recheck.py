@@ -18,7 +18,7 @@ from rashomon.checking.checkers.run.stored_outcome import reject_shortened_histo
 from rashomon.checking.history.events import BadHistory, Event, read_history
 from rashomon.checking.history.validate import validate
 from rashomon.common.errors import BadInput
-from rashomon.harness.campaign.checks import check_options, make_checkers
+from rashomon.harness.campaign.checks import check_options, for_interrupted_run, make_checkers
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.facts import map_findings, with_facts
@@ -73,6 +73,9 @@ def check_run(
         raise BadInput(f"{spec_file}: {error}") from error
     if predates_recovery_evidence:
         options = replace(options, verifies_recovery=False)
+    circumstances = stored_circumstances(directory)
+    if circumstances.interrupted:
+        options = for_interrupted_run(options, events)
     linearizable = Linearizable(linearization, verdict_only)
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
     if consistency is not None:
@@ -81,7 +84,7 @@ def check_run(
         spec, events, partial(saved_statuses, directory), partial(_with_stored_causes, directory)
     )
     checks = acceptance.check(checkers, options)
-    results = _with_circumstances(checks, stored_circumstances(directory))
+    results = _with_circumstances(checks, circumstances)
     results += [CheckResult("accept", "valid", sentence) for sentence in summarize_accepted(acceptance.accepted())]
     if missing:
         results[0].statistics["warning"] = (

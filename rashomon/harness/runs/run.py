@@ -37,14 +37,13 @@ from pydantic import ValidationError
 from rashomon.checking.checkers.checker import Checker, CheckOptions
 from rashomon.checking.checkers.isolation.sql_runs import PARTS
 from rashomon.checking.checkers.result import CheckResult
-from rashomon.checking.checkers.run.final_reads import final_reads_begin
 from rashomon.checking.history.events import Event, HistoryWriter
 from rashomon.checking.history.validate import validate
 from rashomon.common.errors import BadInput, RashomonError, RunFailed
 from rashomon.common.files import locked
 from rashomon.common.yaml_document import explain
 from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.harness.campaign.checks import check_options, make_checkers
+from rashomon.harness.campaign.checks import check_options, for_interrupted_run, make_checkers
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
@@ -253,8 +252,8 @@ class _Run:
             cancelled=lambda: self.cancel_checks.is_set() or (self.interrupt.is_set() and not was_interrupted),
         )
         options = replace(options, limits=limits)
-        if was_interrupted and final_reads_begin(history) is None:  # a write that reads have missed may only be late
-            options = replace(options, skips_final_reads=True)
+        if was_interrupted:
+            options = for_interrupted_run(options, history)
         record.audit = record.audit or validate(history)
         if history and not record.audit:
             statuses = partial(saved_statuses, self.directory)

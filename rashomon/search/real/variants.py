@@ -42,10 +42,8 @@ _CLIENTS_BY_VARIANT = {
     "opening": {"concurrency": 30, "rate_per_second": 300},
     "heavy": {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5},
     "contended": {"concurrency": 12, "rate_per_second": 600},
-    "quiet": {
-        "concurrency": 30,
-        "rate_per_second": 40,
-    },  # a cut-off leader collects one pending write from each of its clients
+    # A cut-off leader collects one pending write from each of its clients.
+    "quiet": {"concurrency": 30, "rate_per_second": 40},
 }
 
 

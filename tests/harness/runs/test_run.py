@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.checking.checkers.checker import Limits
 from rashomon.checking.history.events import FINAL_READS, WORK_OVER, read_history
 from rashomon.checking.history.operation_errors import ENDED, OVERRUN
 from rashomon.cli.options import interruptible
@@ -23,6 +24,7 @@ from rashomon.cli.replay import replay_run
 from rashomon.common.errors import BadInput, RunFailed
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.runs.directories import check_results_writable, make_run_directory
+from rashomon.harness.runs.recheck import check_run
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS
 from rashomon.harness.runs.run import NoProgress, run
@@ -475,6 +477,9 @@ def test_a_run_that_is_interrupted_before_its_final_reads_calls_no_write_lost(tm
     spec = spec_of(checks={"checkers": ["linearizable"]})
     results = execute(tmp_path / "run", spec, None, Watcher("working", interrupt.set), interrupt)
     assert results["anomalies"] == ["stale read"]
+    saved = tmp_path / "run/history.jsonl"
+    saved.write_text("".join(f"{json.dumps(event)}\n" for event in history))
+    assert [finding.anomaly for finding in check_run(saved, Limits())[0].findings] == ["stale read"]
 
 
 @pytest.mark.slow
