@@ -144,7 +144,7 @@ primary-backup(replication=async, replication_interval_seconds=10): Not lineariz
   lost after a crash.
                  crash
 writes are kept  lost write
-No results for "deletes are kept", "replicas recover", "reads are current" and "no fault".
+No results for "deletes are kept", "replicas recover" and "reads are current", or under "no fault".
 To see more findings, errors, and the commands that replay and shrink a run, add -v.
 
 All runs of this campaign: results/mine/index.html

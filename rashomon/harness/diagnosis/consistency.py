@@ -114,9 +114,9 @@ class ConsistencyTable:
     def omitted(self) -> str:
         """A sentence that names the rows and columns without any result. Empty if there are none, or no others."""
         guarantees = [f'"{row.guarantee}"' for row in self.rows if all(cell.is_empty for cell in row.cells)]
-        kinds = in_order({cell.faults for cell in self.cells} - {*self.columns})
-        names = join_names([*guarantees, *(f'"{kind}"' for kind in kinds)])
-        return f"No results for {names}." if names and self.columns else ""
+        kinds = [f'"{kind}"' for kind in in_order({cell.faults for cell in self.cells} - {*self.columns})]
+        parts = [f"{word} {join_names(names)}" for word, names in (("for", guarantees), ("under", kinds)) if names]
+        return f"No results {', or '.join(parts)}." if parts and self.columns else ""
 
 
 def open_advice(tables: Sequence[ConsistencyTable]) -> list[tuple[ConsistencyTable, str]]:

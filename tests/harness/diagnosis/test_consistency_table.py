@@ -165,7 +165,7 @@ store: No violation in all 12 runs.
                   no fault  network   power loss
 writes are kept   3 writes  3 writes
 replicas recover  5 writes  1 fault   n2 never served again
-No results for "deletes are kept", "pause" and "crash".
+No results for "deletes are kept", or under "pause" and "crash".
 
 "writes are kept" and "deletes are kept" under crash: The runs with such a fault could not be checked completely ([busy]). Remove the cause, and run again.
 All guarantees under pause: Allow it.
@@ -183,7 +183,7 @@ store: Violation: a deleted key came back after a power loss.
 writes are kept   3 writes  3 writes
 deletes are kept                      resurrected key
 replicas recover  5 writes  1 fault   n2 never served again
-No results for "pause" and "crash".
+No results under "pause" and "crash".
 
 More.
 """)
@@ -220,7 +220,7 @@ def test_the_job_summary_begins_with_the_answer_and_folds_the_other_advice():
 | writes are kept | 3 writes | 3 writes |  |
 | replicas recover | 5 writes | 1 fault | n2 never served again |
 
-No results for "deletes are kept", "pause" and "crash".
+No results for "deletes are kept", or under "pause" and "crash".
 
 - "writes are kept" and "deletes are kept" under crash: The runs with such a fault could not be checked completely (`[busy]`). Remove the cause, and run again.
 - All guarantees under pause: Allow it.
