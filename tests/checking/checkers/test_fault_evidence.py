@@ -104,6 +104,11 @@ def test_a_maintenance_task_has_to_succeed_unless_a_fault_prevented_it(
     assert check(*injected(1), *attempts).verdict == verdict
 
 
+def test_a_fault_explains_the_maintenance_task_that_it_cut_short():
+    attempt = {"type": "info", "process": "harness", "f": "maintenance", "task": "compact", "value": "compact on n1"}
+    assert check(*injected(1), attempt | {"began": 0, "time": 1, "succeeded": False}).verdict == "valid"
+
+
 def test_none_verified_is_unknown_and_says_why() -> None:
     result = check(*injected(1, effective=False), *injected(2, effective=None))
     assert result.verdict == "unknown"

@@ -92,11 +92,12 @@ def _ineffective_fault(injections: Sequence[RecordedInjection]) -> str:
 
 
 def _failing_task(history: Sequence[Event], injections: Sequence[RecordedInjection]) -> str:
-    """Describe a maintenance task that never succeeded, although no fault masked one of its attempts."""
+    """Describe a maintenance task that never succeeded, although one of its attempts failed while no fault was in effect."""
     attempts = [event for event in history if event.get("process") == HARNESS and "succeeded" in event]
     successful = {attempt["task"] for attempt in attempts if attempt["succeeded"]}
     for attempt in attempts:
-        if attempt["task"] not in successful and not _is_masked(attempt["began"], attempt["time"], injections):
+        # A crash point in the task itself is reached only after the attempt has begun.
+        if attempt["task"] not in successful and not _is_masked(attempt["time"], attempt["time"], injections):
             return (
                 f"a maintenance task never succeeded, and no fault explains that ({attempt['value']}): correct the "
                 "task, make the run longer, or leave the task out of `maintenance`"
