@@ -41,7 +41,7 @@ _NO_VALUE = re.compile(
     r"|cert|mtls|anonymous|open|(SIG)?(TERM|INT|KILL|QUIT|HUP|USR[12])"
     r"|(?i:text|integer|(big)?int|uuid|bytea|(var)?char(\(\d+\)?)?),?"
     r"|trust|reject|peer|ident|md5|scram-sha-256|simple|(?i:basic|bearer|apikey)|jwt(,.*)?|(mysql_native|caching_sha2|sha256)_password|access_token"
-    r"|127\.0\.0\.1|0\.0\.0\.0|\W*|\*{3}.*|%s|\{[\w.]+\}?|<[\w -]+>|\$\d|(\$[({]|`).*"
+    r"|(127\.0\.0\.1|0\.0\.0\.0|localhost)(:\d+)?|\W*|\*{3}.*|%s|\{[\w.]+\}?|<[\w -]+>|\$\d|(\$[({]|`).*"
     r"|(\.{0,2}|~|\$\w+)/[a-z\d_./-]*|\S+\.(key|pem|crt|txt|json|conf)|\w+://[^@]*|\S+:\d+:\d+",
     re.DOTALL,
 )

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from stat import S_IWUSR
 from string import punctuation
 from typing import Any, NamedTuple
 
@@ -51,9 +52,13 @@ _HINT = re.compile(
 )
 _HINT_IN_NAME = re.compile(rf"(?<![a-z])(?:{_HINT.pattern})", re.IGNORECASE)
 """Matches only at the beginning of a word, because a file is often named after a product such as Valkey."""
-_HINT_IN_SETTING = re.compile(rf"(?<!val)(?!keyspace)(?:{_HINT.pattern})", re.IGNORECASE)
+_HINT_IN_SETTING = re.compile(rf"(?<!val)(?<!by)(?!keyspace)(?:{_HINT.pattern})", re.IGNORECASE)
+_VALUES_BELOW_HINT = re.compile(
+    rf"(?im)^([ -]*[\w.-]{{0,50}}{_HINT_IN_SETTING.pattern}[\w.-]*:)(?: [|>]-?)?(?:\r?\n[ -](?!.*:(?:\s|$))[^\r\n]+)+"
+)
+"""Matches a name that suggests a credential, with the text or the list that YAML allows on the following lines."""
 _USER_NAME = re.compile(r"user(name)?:? [\w-]+$", re.IGNORECASE)
-_QUANTITY = re.compile(r"\d{1,5}[A-Za-z]{1,3}")
+_QUANTITY = re.compile(r"(?i)\d{1,5}([kmgt]i?b?|[mnu]?s|[bhd]|sec|min)")
 _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")
 _ORDINARY_PART = re.compile(r"[A-Za-z]*\d{0,5}|\d+[A-Za-z]{0,3}|\*")
 _SEPARATORS = re.compile(r"[._/$-]")
@@ -78,6 +83,8 @@ class NamedFile(NamedTuple):
     why_withheld: str = ""
     shareable: Path | None = None
     """The file itself, if the results may hold a copy without its secrets."""
+    is_compose: bool = False
+    """Whether it is the description's Compose file, whose commands, such as `mysqladmin ping`, only resemble credentials."""
 
 
 def read_named_files(
@@ -114,7 +121,7 @@ def _shown_or_withheld(name: str, path: Path, content: str, description: str) ->
         return NamedFile(name, "", "it is not known to be a configuration", shareable)
     if len(settings) > _MAX_SHOWN_BYTES:
         return NamedFile(name, "", "it is too long", shareable)
-    shown = "\n".join(_shown_line(name, line, description) for line in redact_known(settings).splitlines())
+    shown = "\n".join(_shown_line(name, line, description) for line in _lines_of(redact_known(settings)))
     if shareable or shown == settings:
         return NamedFile(name, shown, shareable=None if may_hold_key(path) else path)  # a copy has the comments too
     return NamedFile(name, why_withheld=_MAY_HOLD_CREDENTIAL)
@@ -122,20 +129,21 @@ def _shown_or_withheld(name: str, path: Path, content: str, description: str) ->
 
 def hide_credentials(file: NamedFile, copy: Path) -> None:
     """Hide the settings that may be credentials in the copy of a configuration file, and drop comments like them."""
-    if file.why_withheld == _IS_FINDING or not CONFIGURATION.fullmatch(copy.suffix):
+    if file.is_compose or file.why_withheld == _IS_FINDING or not CONFIGURATION.fullmatch(copy.suffix):
         return
     text = copy.read_bytes().decode("utf-8", "surrogateescape")
-    if re.search("(?m)^services:", text):  # a Compose file has commands such as `mysqladmin ping`
-        return
-    lines = _COMMENT.sub(lambda comment: "" if _HINT.search(comment[0]) else comment[0], text).split("\n")
+    lines = _lines_of(_COMMENT.sub(lambda comment: "" if _HINT.search(comment[0]) else comment[0], text))
     hidden = "\n".join(
         _SETTING.sub(rf"\1{HIDDEN}", line) if _may_be_credential(_without_syntax(copy.name, line)) else line
         for line in lines
     )
-    mode = copy.stat().st_mode
-    copy.unlink()  # it may be read-only
+    copy.chmod(copy.stat().st_mode | S_IWUSR)
     copy.write_bytes(hidden.encode("utf-8", "surrogateescape"))
-    copy.chmod(mode)
+
+
+def _lines_of(settings: str) -> list[str]:
+    """Split a configuration into lines. A credential on the lines below its name is hidden first."""
+    return _VALUES_BELOW_HINT.sub(rf"\1 {HIDDEN}", settings).split("\n")
 
 
 def _may_be_credential(line: str) -> bool:
@@ -239,6 +247,7 @@ def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedF
     files = read_named_files(data, path.parent, system.description.env_file, read, secrets)
     accepted = {os.path.normpath(entry.finding) for entry in system.description.accept if entry.finding}
     files = [file._replace(text="", why_withheld=_IS_FINDING) if file.name in accepted else file for file in files]
+    files = [file._replace(is_compose=file.name == os.path.normpath(system.description.compose)) for file in files]
     return [*files, *(_directories_of_services(system) if isinstance(system, ComposeSystem) else ())]
 
 

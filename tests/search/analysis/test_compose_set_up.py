@@ -8,7 +8,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.product_version import product_versions
 from rashomon.search.analysis.stored_setup import read_setup
-from rashomon.search.analysis.tested_system import campaign_text, describe_systems
+from rashomon.search.analysis.tested_system import campaign_text, describe_systems, hide_credentials
 from rashomon.search.real.resume import new_state
 from rashomon.search.real.search import Search
 from rashomon.search.real.subject import make_subjects
@@ -79,3 +79,12 @@ def test_a_password_in_the_compose_file_is_hidden(tmp_path, value):
     setup, secrets = describe(tmp_path, COMPOSE.replace("${APP_PASSWORD}", value))
     assert "swordfish" not in "".join(file.text for file in setup.files)
     assert secrets.hide("read swordfish") == "read ***"
+
+
+def test_the_copy_of_the_compose_file_keeps_its_commands(tmp_path):
+    text = f"{COMPOSE}\n    user: 1000:1000\n    healthcheck: {{test: mysqladmin ping}}\n"
+    setup, _ = describe(tmp_path, text)
+    (file,) = (file for file in setup.files if file.name == "compose.yaml")
+    copy = tmp_path / "run/system/compose.yaml"
+    hide_credentials(file, copy)
+    assert copy.read_text() == text

@@ -119,7 +119,7 @@ def test_a_credential_is_also_hidden_in_a_file_that_the_run_has_copied(staged, t
     (run / "system/store.conf").chmod(0o400)
     keep_runs(staged.analyze())
     copy = staged.directory / "runs" / run.name / "system/store.conf"
-    assert (copy.read_text(), copy.stat().st_mode & 0o777) == (f"{hidden}\n", 0o400)
+    assert (copy.read_text(), copy.stat().st_mode & 0o777) == (f"{hidden}\n", 0o600)
 
 
 def test_the_copy_keeps_the_settings_that_cannot_be_credentials(staged, tmp_path):
@@ -133,6 +133,8 @@ def test_the_copy_keeps_the_settings_that_cannot_be_credentials(staged, tmp_path
         "user = shop",
         "primary_conninfo = 'host=n1 user=standby application_name=n2'",
         "proxy_pass http://backend;",
+        "admin_listen = 127.0.0.1:9000",
+        "bypass_cache = sometimes",
     ]
     content = "\r\n".join(settings).encode()
     (tmp_path / "store.conf").write_bytes(content)
@@ -141,13 +143,24 @@ def test_the_copy_keeps_the_settings_that_cannot_be_credentials(staged, tmp_path
     assert (staged.directory / "runs" / run.name / "system/store.conf").read_bytes() == content
 
 
-def test_the_copy_of_a_compose_file_keeps_its_commands(staged, tmp_path):
-    text = "services:\n  db:\n    user: 1000:1000\n    healthcheck: {test: mysqladmin ping}\n"
-    (tmp_path / "compose.yaml").write_text(text)
-    (tmp_path / "store.conf").write_text("include compose.yaml\n")
+@pytest.mark.parametrize(
+    ("text", "hidden"),
+    [
+        ("services:\n  kv: {}\nlogin: ann sesame\n", "services:\n  kv: {}\nlogin: ***\n"),
+        ("admin:\n  sesame\nport: 80\n", "admin: ***\nport: 80\n"),
+        ("logins:\n- ann sesame\n- bob:tulip\nport: 80\n", "logins: ***\nport: 80\n"),
+        ("nodes:\n  - admin: |\n      sesame\n    port: 80\n", "nodes:\n  - admin: ***\n    port: 80\n"),
+        ("admin: 2024abc\n", "admin: ***\n"),
+    ],
+)
+def test_a_credential_in_yaml_is_hidden_in_the_copy_and_on_the_page(staged, tmp_path, text, hidden):
+    (tmp_path / "node.yaml").write_text(text)
+    (tmp_path / "store.conf").write_text("include node.yaml\n")
     run = staged.add_stale_read()
-    keep_runs(staged.analyze())
-    assert (staged.directory / "runs" / run.name / "system/compose.yaml").read_text() == text
+    analysis = staged.analyze()
+    keep_runs(analysis)
+    assert (staged.directory / "runs" / run.name / "system/node.yaml").read_text() == hidden
+    assert hidden.strip() in [file.text for file in analysis.systems[0].setup.files]
 
 
 def test_a_file_outside_the_project_is_not_changed(staged, tmp_path, tmp_path_factory):
