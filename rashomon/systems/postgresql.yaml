@@ -1,7 +1,7 @@
 # Needs the Debian packages postgresql and etcd-server, the Python package psycopg, and Patroni in
 # /opt/rashomon/patroni-VERSION.
 # With `patroni: 3.0.2`, acknowledged writes can be lost even with `synchronous: true`. With `local_reads: true`, standbys serve
-# reads, which may be stale.
+# reads, which may be stale. A primary that was paused during a failover can also serve a stale read when it resumes.
 description: >-
   PostgreSQL with failover by Patroni and etcd. A failover can lose acknowledged writes unless `synchronous: true` (Patroni's
   synchronous_mode) is set.
