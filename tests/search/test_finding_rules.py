@@ -176,6 +176,13 @@ def test_damage_that_was_not_measured_can_show_a_finding():
     assert sighting_in(state.findings[0], trial_of(), outcome) == LOSS
 
 
+@pytest.mark.parametrize(("was_interrupted", "findings"), [(True, 1), (False, 2)])
+def test_a_stale_read_of_an_interrupted_run_joins_a_loss_with_the_same_cause(was_interrupted, findings):
+    state = state_after(with_cause(STALE), was_interrupted=was_interrupted)
+    record(state, violation(with_cause(LOSS)))
+    assert len(state.distinct_findings()) == findings
+
+
 def test_two_systems_never_share_a_finding():
     state = state_after(LOSS)
     assert record(state, violation(LOSS), trial_of(subject=1)) == [1]

@@ -123,12 +123,18 @@ No fault of this run took effect.\
             {**found(LOSS), "interrupted": True},
             snapshot("""\
 reason
-The run was interrupted before the replicas had time to recover, so what seems lost may only be late.\
+The run was interrupted before the replicas had time to recover, so missing data may be lost or only late.\
 """),
         ),
         ({**found(LOSS), "faults": FaultCounts(2, ineffective=1)}, "reason"),
         ({**found(LOSS), "faults": FaultCounts()}, "reason"),
-        ({**found(STALE), "interrupted": True}, "reason"),
+        (
+            {**found(STALE), "interrupted": True},
+            snapshot("""\
+reason
+The run was interrupted before the replicas had time to recover, so missing data may be lost or only late.\
+"""),
+        ),
         ({"verdict": "unknown", "faults": FaultCounts(1, ineffective=1)}, "reason"),
     ],
 )

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from itertools import islice
 
 import pytest
 
 from rashomon.checking.history.counts import Counts
 from rashomon.harness.run_result import RunGuarantees
+from rashomon.search.real.estimate import predict_trials
 from rashomon.search.real.folding import fold_runs
 from rashomon.search.real.resume import comparison_trials, new_state
 from rashomon.search.real.search import Search
@@ -135,6 +137,15 @@ def test_compared_systems_get_the_same_runs(tmp_path):
         [replace(trial.choice, system_options={}) for trial in trials if trial.subject == subject] for subject in (0, 1)
     )
     assert first and first == second
+
+
+def test_compared_systems_share_runs_as_a_single_system_does(tmp_path):
+    runs = list(islice(predict_trials(compared(tmp_path)), 16))
+    first, second = (
+        [(run.choice.faults, run.choice.seconds) for run in runs if run.subject == subject] for subject in (0, 1)
+    )
+    alone = [(run.choice.faults, run.choice.seconds) for run in islice(predict_trials(search_of({})), 5)]
+    assert first[:5] == second[:5] == alone
 
 
 def test_a_finding_is_tried_on_the_other_system_until_that_has_it_too(tmp_path):

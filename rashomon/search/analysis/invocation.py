@@ -82,7 +82,7 @@ def _suggest_promises(search: Search) -> dict[int, str]:
     """Return the advice to promise less for each finding whose stale reads this would allow."""
     advice_by_finding = {}
     for number, finding in search.state.real_findings.items():
-        if finding.guarantee == READS_CURRENT:
+        if finding.guarantee == READS_CURRENT and finding.was_awaited:
             case = search.subjects[finding.subject].case(finding.best.choice)
             if advice := suggest_eventual_consistency(case, finding.anomalies):
                 advice_by_finding[number] = advice

@@ -128,12 +128,15 @@ class Confirmations:
             index = _repeated_run(trial)
             run = state.runs[index]
             awaits_data = trial.confirms is None and run.set_aside != "earlier"
+            unconfirmed = [
+                seen.damage for seen in state.sightings if seen.run == index and not seen.damage.is_confirmed
+            ]
             if run.doubted and not new_damage(state, trial, run.doubted):
                 add_known_damage(state, trial, index, run.reason.removeprefix(_TO_BE_REPEATED))
                 run.doubted = []
                 run.set_aside = "load"
                 self.pending.remove(trial)
-            elif awaits_data and not new_damage(state, trial, _unconfirmed_damage(state, index)):
+            elif awaits_data and not new_damage(state, trial, unconfirmed):
                 self.pending.remove(trial)
 
     def _settle_doubts(self, trial: Trial, outcome: RunOutcome) -> None:
@@ -151,10 +154,6 @@ class Confirmations:
 
 def _repeated_run(trial: Trial) -> int:
     return trial.number if trial.confirms is None else trial.confirms
-
-
-def _unconfirmed_damage(state: SearchState, run: int) -> list[Damage]:
-    return [sighting.damage for sighting in state.sightings if sighting.run == run and not sighting.damage.is_confirmed]
 
 
 def _is_alike(first: Damage, second: Damage) -> bool:

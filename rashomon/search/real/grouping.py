@@ -67,10 +67,13 @@ def _completeness(key: SightingKey) -> tuple[bool, bool, bool, int, bool, int, S
 def find_group(groups: Sequence[list[DamageSighting]], new: Sightings) -> list[DamageSighting] | None:
     """Return the group that `new` joins, or None. The sightings in `new` have equal keys."""
     key = new[0].key
-    candidates = [members for members in groups if members[0].key.subject == key.subject]
     # A scene shows one bug, which says nothing about the anomalies of the workload.
-    is_scene = key.cause.startswith(SCENE_CAUSE)
-    candidates = [members for members in candidates if members[0].key.cause.startswith(SCENE_CAUSE) == is_scene]
+    candidates = [
+        members
+        for members in groups
+        if members[0].key.subject == key.subject
+        if members[0].key.cause.startswith(SCENE_CAUSE) == key.cause.startswith(SCENE_CAUSE)
+    ]
     candidates.sort(key=lambda members: all(member.key.effects != key.effects for member in members))
     for rule in _RULES_WITH_STEPS if key.has_steps else _RULES:
         for members in candidates:
@@ -86,8 +89,9 @@ def _has_same_key(members: Sightings, new: Sightings) -> bool:
 
 def _has_same_cause(members: Sightings, new: Sightings) -> bool:
     key = new[0].key
-    causes = {member.key.cause for member in members if _class_of(member.key) == _class_of(key)}
-    return bool(key.cause) and any(is_same_cause(key.cause, cause) for cause in causes)
+    if any(sighting.was_awaited for sighting in new):  # an interrupted run can mistake a loss for a stale read
+        members = [member for member in members if _class_of(member.key) == _class_of(key)]
+    return bool(key.cause) and any(is_same_cause(key.cause, member.key.cause) for member in members)
 
 
 def _is_lost_at_points(members: Sightings, new: Sightings) -> bool:

@@ -43,7 +43,9 @@ from rashomon.search.real.values import learn_acceptance
 _MAY_BE_EVICTED = (
     "Only filler data was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}` in a campaign."
 )
-_MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
+_MAY_BE_LATE = (
+    "The run was interrupted before the replicas had time to recover, so missing data may be lost or only late."
+)
 
 _MAX_SLOW_SHARE = 1 / 3
 
@@ -175,7 +177,7 @@ def _with_remarks(sentence: str, result: RunResult) -> str:
     losses = [finding for finding in result.findings if finding.anomaly in LOSSES]
     if losses and all(is_ballast_key(finding.key) for finding in losses):
         lines.append(_MAY_BE_EVICTED)
-    if result.interrupted and not LOSSES.isdisjoint(result.anomalies):
+    if result.interrupted and not {*LOSSES, "stale read"}.isdisjoint(result.anomalies):
         lines.append(_MAY_BE_LATE)
     return "\n".join(lines)
 

@@ -108,9 +108,6 @@ class PatternSearch:
         tried = {*self._state.runs_by_shape, *self._state.shapes_with_findings}
         return [(number, pattern) for number, pattern in patterns if f"{number} {pattern}" not in tried]
 
-    def of_untried_patterns(self) -> list[Trial]:
-        return [trial for trial in self.first_pass() if trial.pattern_key not in self._state.runs_by_shape]
-
     def with_ballast(self) -> Iterator[Trial]:
         for number, plan in enumerate(self._plans):
             yield from ballast_trials(plan, self._state, number)
@@ -205,7 +202,7 @@ class PatternSearch:
             is_full = expected_seconds(trial.choice, failover_seconds) >= plan.run_seconds
             if is_full or any(leaves_trace(fault) for fault, _ in trial.choice.named_faults):
                 break
-            if later.pattern_key in busy:
+            if later.pattern_key in busy or later.subject != trial.subject:
                 continue
             choice = plan.extended(trial.choice, later.choice) if _can_follow(plan, trial, later) else None
             if choice and expected_seconds(choice, failover_seconds) <= seconds_left:
@@ -254,7 +251,7 @@ def _can_follow(plan: Plan, first: Trial, later: Trial) -> bool:
         is_traced = choice.loses_power or any(
             fault_traits(name).intercepts_disk_calls for name, _ in choice.named_faults
         )
-        return trial.subject, choice.replicas, choice.has_maintenance and not is_traced, is_traced
+        return choice.replicas, choice.has_maintenance and not is_traced, is_traced
 
     pattern = plan.pattern_of(later.words)
     needs_own_workload = (

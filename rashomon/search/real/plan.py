@@ -59,12 +59,14 @@ from rashomon.search.real.variants import (
 
 LIMITS_EVERY = 3
 _QUIET_SECONDS = 4  # before, between and after faults
-_RUN_SECONDS = (35.0, 120.0)
+_MIN_RUN_SECONDS = 35.0
+_MAX_RUN_SECONDS = 120.0
 _WORK_PER_CLUSTER_SECOND = 4
 # A campaign that sets one of these options has decided which clients read which keys.
 KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
 VALUE_OPTIONS = frozenset({"odd_values", "near_values", "value_kinds"})
-_FAILOVER_SECONDS = (0.5, 4.0)  # the range of failover times to which latency is scaled
+_MIN_FAILOVER_SECONDS = 0.5
+_MAX_FAILOVER_SECONDS = 4.0
 _SECONDS_TO_LEARN_VALUES = (3, 12)
 _PHRASE_BY_ROLE = {"leader": "the leader", "follower": "a follower"}
 
@@ -165,14 +167,15 @@ class Plan:
     @property
     def typical_failover_seconds(self) -> float:
         """The time to which latency and random faults are scaled."""
-        shortest, longest = _FAILOVER_SECONDS
-        return min(max(self.learned.failover_seconds or longest / 2, shortest), longest)
+        seconds = self.learned.failover_seconds or _MAX_FAILOVER_SECONDS / 2
+        return min(max(seconds, _MIN_FAILOVER_SECONDS), _MAX_FAILOVER_SECONDS)
 
     @property
     def run_seconds(self) -> float:
         """How long a run plays episodes. It is longer if the start and the final reads are slow."""
-        shortest, longest = _RUN_SECONDS
-        return min(max(_WORK_PER_CLUSTER_SECOND * (self.learned.cluster_seconds or 0.0), shortest), longest)
+        return min(
+            max(_WORK_PER_CLUSTER_SECOND * (self.learned.cluster_seconds or 0.0), _MIN_RUN_SECONDS), _MAX_RUN_SECONDS
+        )
 
     def extended(self, run: RunChoice | None, episode: RunChoice) -> RunChoice | None:
         """Return a run with a further episode, or None if the campaign or the system rules that out."""
@@ -419,7 +422,8 @@ class Plan:
         failover_seconds = self.learned.failover_seconds if self.skips_idle_time else None
         planned = float(pattern.once_for_seconds or fault_seconds(pattern, variant, failover_seconds, rng))
         lasting = [(fault, options) for fault, options in pattern.faults.items() if "for_seconds" not in options]
-        seconds = max((self._lasting(fault, options, planned) for fault, options in lasting), default=planned)
+        lengths = (lasting_for_failover(*fault, planned, self.learned.failover_seconds) for fault in lasting)
+        seconds = max(lengths, default=planned)
         pattern = pattern._replace(faults=self._lengthened(pattern.faults))
         stages = [self._lengthened(stage) for stage in stages]
         length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
@@ -448,15 +452,13 @@ class Plan:
             return SETTLING_SECONDS
         return self.quiet_seconds
 
-    def _lasting(self, fault: str, options: OptionsByName, seconds: float) -> float:
-        return lasting_for_failover(fault, options, seconds, self.learned.failover_seconds)
-
     def _lengthened(self, faults: Faults) -> Faults:
         """Return the faults with each `for_seconds` adapted to the measured failover time."""
         lengthened = dict(faults)
         for fault, options in faults.items():
             if "for_seconds" in options:
-                lengthened[fault] = {**options, "for_seconds": self._lasting(fault, options, options["for_seconds"])}
+                seconds = lasting_for_failover(fault, options, options["for_seconds"], self.learned.failover_seconds)
+                lengthened[fault] = {**options, "for_seconds": seconds}
         return lengthened
 
     def _allowed_items(self, faults: Faults) -> list[FaultItem]:

@@ -70,7 +70,7 @@ class PointSearch:
         plan = self.plans[subject]
         if plan.subject.system.traits.has_local_files and not plan.learned.changes_files:
             return
-        seconds = RUN_SECONDS if self.state.point_runs else _FIRST_RUN_SECONDS
+        seconds = RUN_SECONDS if self.coverage(subject).seen else _FIRST_RUN_SECONDS
         for name in POINT_RUNS:
             progress = self._progress(subject, name)
             if progress.is_over:

@@ -70,8 +70,8 @@ class Repeats:
         """Return the findings that a run repeats."""
         if trial.examines_finding:
             return [self._state.real_findings[trial.number]]
-        findings = self._state.real_findings.values()
-        return [known for known in findings if trial.purpose == "regression" and _is_run_of(known, trial)]
+        findings = self._state.real_findings.values() if trial.purpose == "regression" else ()
+        return [known for known in findings if replace(known.best.choice, seed=trial.choice.seed) == trial.choice]
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         if trial.purpose == "regression":
@@ -103,7 +103,3 @@ class Repeats:
             sighting = sighting_in(finding, trial, outcome) if is_new else None
             if sighting and (suspects := outcome.suspects.get(sighting.finding)):
                 finding.points = SuspectedPoints(suspects=suspects)
-
-
-def _is_run_of(finding: RealFinding, trial: Trial) -> bool:
-    return replace(finding.best.choice, seed=trial.choice.seed) == trial.choice

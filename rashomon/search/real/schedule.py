@@ -179,7 +179,7 @@ class Scheduler:
         if seconds_left < math.inf and self.needed_seconds(trial) > seconds_left:
             return False
         exceeds_share = is_repeat(trial) and self.needed_seconds(trial) > seconds_for_repeats
-        return not (exceeds_share and self.patterns.of_untried_patterns())
+        return not (exceeds_share and self.patterns.first_pass())
 
     def _by_used_time(self, running: Collection[Trial]) -> list[int]:
         """Return the indexes of the systems, beginning with the one whose runs have taken the least time."""

@@ -560,8 +560,8 @@ class SearchState(BaseModel):
         tally.reason_by_untested_kind = self._untested_kinds(subject)
         tried = {kind for run in self.runs if run.subject == subject and run.guarantees for kind in run.guarantees.met}
         tally.untried_kinds = [kind for kind in self.required_kinds.get(subject, ()) if kind not in tried]
-        if self.first_pass_seconds_left:
-            tally.first_pass_minutes = math.ceil((self.seconds + self.first_pass_seconds_left) / 60)
+        if self.first_pass_seconds_left:  # a further minute covers the analysis, and runs that cannot skip idle time
+            tally.first_pass_minutes = math.ceil((self.seconds + self.first_pass_seconds_left) / 60) + 1
         for earlier in self.earlier_findings:
             if earlier.is_pending and (finding := earlier.finding).subject == subject:
                 label = f"earlier finding {earlier.number + 1}"
