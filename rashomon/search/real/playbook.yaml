@@ -43,8 +43,8 @@ patterns:
     once_for_seconds: 4
     afterwards: [&isolation {partition: {shape: isolate, target: leader, for_seconds: 4}}, *isolation]
     best_workload: register
-  one follower does not hear the leader:
-    faults: {partition: {from: leader, to: follower}}
+  one follower does not hear the leader:  # a split brain is more likely if the link is silent than if it refuses requests
+    faults: {partition: {from: leader, to: follower, block: drop}}
     once_for_seconds: 6
   a follower is isolated silently:  # requests time out, whereas the long partitions refuse them at once
     faults: {partition: {shape: isolate, target: follower, block: drop}}
