@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, get_args, get_origin
@@ -205,9 +205,12 @@ class Document:
 
 
 def read_document(
-    path: Path, number_keys: Sequence[str] = (), max_items: int | None = None, kind: type[Document] = Document
+    path: Path,
+    number_keys: Sequence[str] = (),
+    max_items: int | None = None,
+    kind: Callable[[Path, str, Sequence[str], int | None], Document] = Document,
 ) -> Document:
-    """Read a YAML file, and parse it with the class `kind`. The other parameters are those of `Document`. Raises
+    """Read a YAML file, and parse it with `kind`. The other parameters are those of `Document`. Raises
     `BadInput` if the file is unreadable or invalid.
     """
     try:

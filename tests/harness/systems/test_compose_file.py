@@ -100,6 +100,27 @@ def test_other_files_and_variables_are_resolved_without_compose(
     assert preview_compose_file(tmp_path / "compose.yaml", ["api"], {"COUNT": "4"}).replica_count == 4
 
 
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("compose.yaml", "services: {api: {scale: 3}}"),
+        ("base.yaml", "services: {base: {scale: 3}}"),
+        (".env", "COUNT=3"),
+    ],
+)
+def test_a_preview_follows_a_change_of_any_file(tmp_path: Path, name: str, text: str) -> None:
+    (tmp_path / ".env").write_text("COUNT=2")
+    (tmp_path / "base.yaml").write_text("services: {base: {scale: '${COUNT}'}}")
+    assert preview(tmp_path, "services: {api: {extends: {file: base.yaml, service: base}}}").replica_count == 2
+    (tmp_path / name).write_text(text)
+    assert preview_compose_file(tmp_path / "compose.yaml", ["api"], {}).replica_count == 3
+
+
+def test_a_change_of_one_preview_does_not_reach_the_next(tmp_path: Path) -> None:
+    preview(tmp_path).services["api"]["deploy"]["replicas"] = 5
+    assert preview(tmp_path).replica_count == 2
+
+
 @pytest.mark.slow
 @needs_compose
 def test_a_preview_has_the_containers_of_a_run(tmp_path: Path) -> None:

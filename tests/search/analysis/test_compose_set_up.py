@@ -1,5 +1,7 @@
 """The set-up of an SQL cluster in a Compose file, as the page shows it."""
 
+from unittest import mock
+
 import pytest
 import yaml
 
@@ -7,6 +9,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.product_version import product_versions
+from rashomon.harness.systems.compose.format import ComposeDocument
 from rashomon.search.analysis.stored_setup import read_setup
 from rashomon.search.analysis.tested_system import campaign_text, describe_systems, hide_credentials
 from rashomon.search.real.resume import new_state
@@ -46,6 +49,12 @@ def describe(project, compose=COMPOSE):
     result = RunResult(project / "run", versions=product_versions(subjects[0].cases[0]))
     setup.stored = read_setup(result, setup.file_name, secrets)
     return setup, secrets
+
+
+def test_planning_a_search_parses_the_compose_file_once(tmp_path):
+    with mock.patch.object(ComposeDocument, "_parse", autospec=True, side_effect=ComposeDocument._parse) as parse:
+        describe(tmp_path)
+    assert parse.call_count == 1
 
 
 def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):

@@ -210,7 +210,7 @@ def preview_compose_file(path: Path, replicas: Sequence[str], variables: Mapping
     """
     services: Mapping[str, ComposeService] = {}
     with suppress(BadInput):
-        project = Project(path, replicas, variables)
+        project = Project(path, replicas, variables, only_keys=True)
         services = project.services
         if not project.problems:
             return _from_services(path, services, replicas, variables)

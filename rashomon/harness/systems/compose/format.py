@@ -11,7 +11,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -194,10 +194,17 @@ def awaited_jobs(started: Iterable[ComposeService]) -> set[str]:
 
 class Project:
     """The services of a compose file, with `include`, `extends` and variables resolved. Raises `BadInput` if the file
-    has no services.
+    has no services. With `only_keys`, the services lack their variables and files, which take most of the time to read.
     """
 
-    def __init__(self, path: Path, replicas: Collection[str] = (), overrides: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        path: Path,
+        replicas: Collection[str] = (),
+        overrides: Mapping[str, str] | None = None,
+        *,
+        only_keys: bool = False,
+    ) -> None:
         self.path = path
         self.variables = Variables(path.parent, overrides or {})
         self.problems: list[str] = []
@@ -215,7 +222,7 @@ class Project:
             definitions = self._definitions([path], path.parent, variables, [path.resolve()])
         except RecursionError:
             raise BadInput(f"{path}: `extends` or `include` is nested too deeply: shorten the chain") from None
-        self.services = {name: self._service(name, keys) for name, keys in definitions.items()}
+        self.services = {name: self._service(name, keys, only_keys) for name, keys in definitions.items()}
         if not self.services:
             raise self._document(path).error("this compose file has no `services`: list the services under that key")
         started = self.started(replicas)
@@ -263,7 +270,7 @@ class Project:
 
     def _document(self, path: Path) -> Document:
         if path not in self.documents:
-            self.documents[path] = read_document(path, kind=ComposeDocument)
+            self.documents[path] = read_document(path, kind=_parse_once)
         return self.documents[path]
 
     def _file(self, path: Path, variables: Variables) -> dict[str, Any]:
@@ -341,15 +348,17 @@ class Project:
         base = self._extended(file, str(parent.get("service")), directory, variables, chain)
         return merge(base, keys, ("services", name), self._document(path).replacements)
 
-    def _service(self, name: str, keys: dict[str, Any]) -> ComposeService:
+    def _service(self, name: str, keys: dict[str, Any], only_keys: bool) -> ComposeService:
         variables = keys.pop(_VARIABLES_KEY)
+        keys["volumes"] = list({mount["target"]: mount for mount in as_list(keys.get("volumes"))}.values())
+        if only_keys:
+            return ComposeService(name, keys)
         environment = variables.complete(as_mapping(keys.get("environment")))
         scope = variables.with_defaults({variable: (value, None) for variable, value in environment.items() if value})
         for variable, (value, origin) in scope.read(dict.fromkeys(as_list(keys.get("env_file")))).items():
             environment.setdefault(variable, value)
             variables.origins |= {value: origin} if origin else {}
         service = ComposeService(name, keys, environment=environment)
-        keys["volumes"] = list({mount["target"]: mount for mount in as_list(keys.get("volumes"))}.values())
         paths = [(Path(mount["source"]), mount["target"]) for mount in keys["volumes"] if mount["source"]]
         mounted = {target for _, target in paths}
         if build := keys.get("build"):
@@ -442,6 +451,11 @@ class ComposeDocument(Document):
     def _read_scalar(self, node: yaml.Node, loader: yaml.SafeLoader) -> Any:
         is_text = not node.tag.endswith((":null", ":int", ":float")) or ":" in node.value
         return node.value if is_text else super()._read_scalar(node, loader)
+
+
+_parse_once = lru_cache(maxsize=_MAX_INCLUDES)(ComposeDocument)
+"""Parses each text of a file once, because planning a search reads a project hundreds of times. Projects share the
+result, and must not change it."""
 
 
 def merge(base: Any, new: Any, place: KeyPath, replacements: Collection[KeyPath]) -> Any:
