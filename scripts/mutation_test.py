@@ -1,4 +1,4 @@
-"""Measures with mutmut how many small changes to the rules behind verdicts the unit tests notice (`make test-mutants`).
+"""Measures with mutmut how many small changes to the rules behind verdicts the tests notice (`make test-mutants`).
 
 The modules are mutated in a temporary copy of the project. mutmut skips decorated functions and everything outside of
 functions, so `expose_to_mutmut` first rewrites these parts into an equivalent form that mutmut does not skip.
@@ -56,9 +56,9 @@ TESTS_BY_MODULE = {
 }
 """Modules are below `rashomon/`, and test files or directories below `tests/`."""
 
-_UNIT_TESTS = "not (slow or long or docker or lint)"
+_MARKERS = "not (long or docker or lint)"
 # Each test runs thousands of times, so pytest loads only the plugins that the project's configuration needs.
-_PYTEST_OPTIONS = ["-q", "-m", _UNIT_TESTS, "--assert=plain", "--capture=sys", "-p", "scripts.mutation_plugin"]
+_PYTEST_OPTIONS = ["-q", "-m", _MARKERS, "--assert=plain", "--capture=sys", "-p", "scripts.mutation_plugin"]
 _PYTEST_OPTIONS += [
     "-p",
     "xdist",
@@ -188,7 +188,7 @@ def print_score(name: str, score: Score) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Print the share of each module's mutants that the unit tests kill.")
+    parser = argparse.ArgumentParser(description="Print the share of each module's mutants that the tests kill.")
     parser.add_argument("modules", nargs="*", help="test only these modules, and show their surviving mutants")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="the number of modules to test at once")
     arguments = parser.parse_args()

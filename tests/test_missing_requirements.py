@@ -22,9 +22,8 @@ def test_is_marked():
 
 
 @pytest.mark.slow
-def test_the_requirements_from_workers_are_added_to_those_of_the_previous_run(tmp_path):
+def test_one_line_lists_the_requirements_from_the_workers(tmp_path):
     (tests := tmp_path / "test_skips.py").write_text(TESTS)
-    (missing := tmp_path / "missing").write_text("Docker\n")
-    options = ["-p", "tests.conftest", "--numprocesses=1", f"--missing-requirements={missing}"]
-    subprocess.run([sys.executable, "-m", "pytest", *options, tests], cwd=Path(__file__).parents[1], check=True)
-    assert set(missing.read_text().splitlines()) == {"Chromium", "Docker", "etcd"}
+    command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "--numprocesses=1", tests]
+    done = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=True)
+    assert "To run the skipped tests, install or provide: Chromium, etcd." in done.stdout.splitlines()

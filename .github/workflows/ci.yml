@@ -38,12 +38,12 @@ jobs:
           python-version: ${{ matrix.python }}
       - name: Allow unprivileged user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make test-fast
+      - run: make test
 
   test:
     # The image comes with Python 3.12, Docker, Compose and Chromium.
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 240 || 90 }}
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 360 || 30 }}
     env:
       # With an explicit image, scripts/build-images fails instead of substituting the embedded proxy.
       TOXIPROXY_IMAGE: ghcr.io/shopify/toxiproxy:2.13.0
@@ -64,8 +64,7 @@ jobs:
           docker run --detach --network host "$TOXIPROXY_IMAGE" -host=127.0.0.1
           curl --fail --silent --show-error --retry 10 --retry-connrefused --retry-delay 1 "$TOXIPROXY_URL/version"
 
-      # .ci/run installs the systems under test, such as etcd and PostgreSQL, only if it runs as root. sudo drops the
-      # variables that it is not told to preserve.
+      # .ci/run installs missing programs only if it runs as root. sudo drops the variables that it is not told to preserve.
       - name: Lint and test
         env:
           OPTION: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}

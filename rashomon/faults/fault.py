@@ -55,7 +55,7 @@ The job is done when these commands pass, and both runs say that the fault was v
     echo '{systems: raft, replicas: 3, duration_seconds: 10, faults: NAME}' > /tmp/try.yaml
     .venv/bin/rashomon run /tmp/try.yaml --cluster simulated
     .venv/bin/rashomon run /tmp/try.yaml --cluster local
-    make lint test-fast
+    make lint test
 
 The search in real systems uses the fault only once `search/real/playbook.yaml` has a pattern for it. A fault
 that needs a new kind of claim also has to extend `faults/cluster.py`, `faults/context.py` and each cluster.

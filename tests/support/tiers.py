@@ -17,7 +17,6 @@ def first_is_fast(values: Iterable[object]) -> list[object]:
 
 
 def has_only_slow_tests(file: Path) -> bool:
-    """Whether `pytestmark` puts a whole test module into a later tier, and none of its tests is a smoke test."""
+    """Whether `pytestmark` puts a whole test module into a later tier."""
     source = file.read_text("utf-8")
-    is_slow = re.search(r"^pytestmark = .*mark\.(slow|long|docker|lint)\b", source, re.MULTILINE) is not None
-    return is_slow and "mark.smoke" not in source
+    return re.search(r"^pytestmark = .*mark\.(slow|long|docker|lint)\b", source, re.MULTILINE) is not None

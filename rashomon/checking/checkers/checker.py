@@ -41,8 +41,7 @@ For maintainers: adding a built-in checker
 1. Write a subclass of `Checker` in `checking/checkers/`, and register it in `checking/checkers/__init__.py`.
    `harness/campaign/checks.py` passes it everything other than the history in `CheckOptions`.
 2. List the names of its anomalies in `checking/checkers/anomalies.py`, and explain them in `docs/concepts/anomalies.md`.
-3. Compare it with brute force on thousands of small random histories, and give that test the markers `long` and
-   `every_commit`.
+3. Compare it with brute force on thousands of small random histories, and give that test the marker `long`.
 4. Run `make reference`.
 """
 

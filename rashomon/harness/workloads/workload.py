@@ -51,7 +51,7 @@ The job is done when these commands pass, and the run is `valid`. They include t
     .venv/bin/pytest -k NAME tests/simulation/generate/test_generate_run.py
     echo '{systems: raft, replicas: 3, duration_seconds: 10, workloads: NAME, faults: kill}' > /tmp/try.yaml
     .venv/bin/rashomon run /tmp/try.yaml --cluster simulated
-    make lint test-fast
+    make lint test
 
 `checking/history/functions.py` has the steps for a new operation.
 """
