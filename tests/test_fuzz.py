@@ -94,6 +94,7 @@ def save(history: list[HistoryOperation], format: str, name: str = "history") ->
     return path
 
 
+@pytest.mark.slow
 def test_short_histories_have_the_verdict_of_brute_force() -> None:
     def try_input(rng: random.Random) -> None:
         name = rng.choice(list(REFERENCES))
@@ -104,7 +105,7 @@ def test_short_histories_have_the_verdict_of_brute_force() -> None:
     fuzz("short", try_input)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_long_histories_of_a_known_order_are_valid_also_if_they_are_cut() -> None:
     def try_input(rng: random.Random) -> None:
         name = rng.choice(list(MAKERS))
@@ -119,6 +120,7 @@ def test_long_histories_of_a_known_order_are_valid_also_if_they_are_cut() -> Non
     fuzz("long", try_input)
 
 
+@pytest.mark.slow
 def test_damaged_histories() -> None:
     def try_input(rng: random.Random) -> None:
         format = rng.choice(TEXT_FORMATS)
@@ -207,7 +209,7 @@ def damage_file(rng: random.Random, path: Path) -> None:
         )()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_damaged_run_directories(run_directory: Path) -> None:
     directory = Path("results/sample/run")
 
@@ -232,7 +234,7 @@ def test_damaged_run_directories(run_directory: Path) -> None:
     fuzz("folder", try_input)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_damaged_simulated_runs() -> None:
     """Damaged directories of simulated runs are replayed, if `replay` accepts them."""
     spec = load_campaign(BUILTIN_CAMPAIGNS / "explore.yaml")[0]

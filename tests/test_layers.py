@@ -100,7 +100,7 @@ def test_an_upward_name_is_recognized(module: str, target: str, is_upward: bool)
     assert points_upward(f"rashomon.{module}", f"rashomon.{target}") == is_upward
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_protocols_can_be_imported_without_the_harness() -> None:
     program = "import sys; from rashomon.node.protocols import PROTOCOLS; list(PROTOCOLS.values()); print(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
@@ -122,7 +122,7 @@ TRANSACTION = """{"type": "invoke", "process": 0, "f": "txn", "value": [["append
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("code", "unneeded"),
     [
@@ -141,7 +141,7 @@ def test_a_check_imports_only_what_it_needs(tmp_path: Path, code: str, unneeded:
     assert set(ran.stdout.split()) & set(unneeded.split()) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "unneeded"),
     [
@@ -154,7 +154,7 @@ def test_commands_that_run_nothing_skip_slow_imports(tmp_path: Path, arguments: 
     assert modules_of_command(" ".join(arguments), tmp_path) & set(unneeded.split()) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_without_containers_or_transactions_imports_none_of_their_packages(tmp_path: Path) -> None:
     program = (
         "import sys; from rashomon.cli.main import main\n"
@@ -175,13 +175,13 @@ def modules_of_command(command: str, directory: Path) -> set[str]:
     return set(ran.stderr.splitlines()[-1].split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_imports_numpy_only_to_check_transactions() -> None:
     program = "import sys, rashomon.cli.campaign; assert 'numpy' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_commands_for_a_running_cluster_import_nothing_that_starts_a_cluster(tmp_path: Path) -> None:
     unneeded = {*OF_RUNS.split(), "asyncio", "numpy", "rich", "rashomon.checking.checkers"}
     modules_of_command("up primary-backup --cluster local --replicas 3", tmp_path)
@@ -194,7 +194,7 @@ def test_commands_for_a_running_cluster_import_nothing_that_starts_a_cluster(tmp
         modules_of_command("down --cluster local", tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_finding_the_containers_imports_nothing_that_starts_a_cluster() -> None:
     program = "import sys, rashomon.harness.clusters.hosts.docker.layout; print(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

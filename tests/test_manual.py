@@ -80,7 +80,7 @@ def test_a_page_shows_each_image() -> None:
     assert [image.name for image in (DOCS / "images").iterdir() if f"images/{image.name})" not in text] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_pages_exist_that_programs_name() -> None:
     for source in SOURCES:
         for name, anchor in re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", source.read_text("utf-8")):
@@ -138,6 +138,7 @@ def test_commands_and_their_options_exist(page: Path) -> None:
         assert command in COMMANDS and option in options_of(command), f"rashomon {command} {option}"
 
 
+@pytest.mark.slow
 def test_nothing_suggests_a_package_of_this_name() -> None:
     """On an index it would be somebody else's."""
     suggestion = re.compile(r"pip install (-\S+ )*['\"]?rashomon(?! @ )")

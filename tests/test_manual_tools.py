@@ -63,6 +63,7 @@ def test_the_first_sentence_ends_outside_code_and_parentheses(text: str, first: 
     assert first_sentence(text) == first
 
 
+@pytest.mark.slow
 def test_a_shared_option_is_described_once_and_each_part_has_its_own_default() -> None:
     page = parts.shared_options(FAULTS) + parts.sections(FAULTS, describes_options=True)
     assert page.count("- `links`") == 1
@@ -72,11 +73,13 @@ def test_a_shared_option_is_described_once_and_each_part_has_its_own_default() -
     assert "`rolling: true`" in defaults_by_fault["upgrade"]
 
 
+@pytest.mark.slow
 def test_a_part_has_only_the_first_sentence_of_its_docstring_unless_it_is_listed_as_full() -> None:
     assert "fsync" in parts.sections(FAULTS, full=["kill"]).split("## `kill`")[1].split("Options:")[0]
     assert "fsync" not in parts.sections(FAULTS).split("## `kill`")[1].split("Options:")[0]
 
 
+@pytest.mark.slow
 def test_the_options_of_a_part_can_be_listed_with_only_their_defaults() -> None:
     section = parts.sections(FAULTS).split("## `kill`")[1].split("## `")[0]
     assert "Options: `target: one`, `power: false`" in section and "- `power`" not in section
@@ -93,6 +96,7 @@ class Base:
         """Only the harness calls this."""
 
 
+@pytest.mark.slow
 def test_only_the_listed_members_of_a_class_are_published() -> None:
     assert list(python_api.describe(Base, ["step"])) == snapshot(
         ["A base class.", "- `step(state, *, twice=False) -> int`: Users implement this."]
@@ -174,6 +178,7 @@ def test_expected_output_may_omit_text(expected: str, output: str, is_match: boo
     assert matches(expected, output) == is_match
 
 
+@pytest.mark.slow
 def test_the_steps_of_a_page_share_a_shell_and_its_files(tmp_path: Path) -> None:
     page = (
         '```sh\nmkdir a\ncd a\n```\n\n```yaml title="b.yaml"\nit\'s: $HOME\n```\n\n```yaml\nnot: saved\n```\n\n'

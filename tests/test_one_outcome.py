@@ -211,6 +211,7 @@ def passes(assertion: Callable[[], object]) -> bool:
     return False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS, indirect=True)
 def test_run_check_and_replay(kind: Kind) -> None:
     assert_command(kind, "run", "ours.yaml", "--json")
@@ -241,6 +242,7 @@ def test_a_pytest_case_without_an_assertion(kind: Kind) -> None:
     assert_stored_outputs(kind)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", WITHOUT_CAMPAIGN, indirect=True)
 def test_maelstrom(kind: Kind) -> None:
     flags = "test -w unique-ids --node-count 1 --time-limit 0.5 --rate 100 --seed 1 --json --bin"
@@ -249,6 +251,7 @@ def test_maelstrom(kind: Kind) -> None:
     assert_stored_outputs(kind)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [*WITHOUT_CAMPAIGN, "violation"], indirect=True)
 def test_an_interactive_cluster(kind: Kind) -> None:
     def run() -> None:
@@ -279,6 +282,7 @@ def test_a_history_without_a_run(read: object, verdict: str, tmp_path: Path, mon
     assert_check(verdict, "history.jsonl", "--model", "register")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["valid"], indirect=True)
 def test_an_interrupted_run_that_an_earlier_version_called_valid_does_not_pass(kind: Kind) -> None:
     (run,) = rashomon.run("ours.yaml").runs

@@ -23,6 +23,8 @@ from tests.support.dictionary import Dictionary
 from tests.support.ports import free_port
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.long
+
 
 class Programs(Host):
     def __init__(self):
@@ -92,7 +94,6 @@ class Relays(ClusterNetwork):
         return dict(self.wanted)
 
 
-@pytest.mark.slow
 def test_faults_are_injected_verified_and_healed():
     with RealCluster(Programs(), Relays(replica_names(3)), Dictionary(), 3) as cluster:
         context = FaultContext.for_cluster(cluster)

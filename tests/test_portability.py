@@ -13,6 +13,8 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support import ROOT
 
+pytestmark = pytest.mark.long
+
 PROGRAM = """
 import os, signal, sys
 
@@ -41,7 +43,6 @@ assert result.shortcoming is None and not result.undecided, result
 """
 
 
-@pytest.mark.slow
 def test_simulated_runs_need_nothing_that_only_unix_has() -> None:
     subprocess.run([sys.executable, "-c", PROGRAM], cwd=ROOT, check=True, timeout=60)
 
@@ -68,7 +69,6 @@ faults: {power: [kill: {power: true, at_seconds: [0.5], for_seconds: 0.1}]}
 """
 
 
-@pytest.mark.slow
 def test_real_replicas_need_neither_fdatasync_nor_procfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """macOS has neither. Replicas inherit `sys.path`, so they import this `sitecustomize` when they start."""
     (tmp_path / "sitecustomize.py").write_text(f"{LIKE_MACOS}\nopen({str(tmp_path / 'imported')!r}, 'w').close()")

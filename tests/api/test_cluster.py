@@ -79,7 +79,7 @@ def test_a_cluster_needs_a_with_block():
         rashomon.cluster("raft").client("n1").read("x")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_threads_workloads_and_unknown_outcomes_share_one_valid_history(tmp_path, capfd):
     clients = {"timeout_seconds": 1, "concurrency": 3}
     with rashomon.cluster("raft", replicas=3, clients=clients, results=tmp_path) as cluster:
@@ -121,8 +121,7 @@ def test_threads_workloads_and_unknown_outcomes_share_one_valid_history(tmp_path
     assert capfd.readouterr() == ("", "")
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
+@pytest.mark.long
 def test_nothing_passes_without_a_successful_operation_or_an_effective_fault(tmp_path, monkeypatch):
     with rashomon.cluster("raft", replicas=1, results=tmp_path) as cluster:
         with cluster.fault("kill", target="n1"):
@@ -137,7 +136,7 @@ def test_nothing_passes_without_a_successful_operation_or_an_effective_fault(tmp
         cluster.check().assert_valid()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replica_that_crashes_by_itself_fails_the_assertion(tmp_path):
     with rashomon.cluster("raft", replicas=1, results=tmp_path) as cluster:
         cluster.client(retry_seconds=60).write("x", 1).assert_ok()

@@ -170,6 +170,7 @@ def test_passes_with_raises(rashomon_case):
 """
 
 
+@pytest.mark.long
 def test_a_test_with_the_marker_cannot_ignore_its_case(trial):
     (trial.folder / "test_ignoring.py").write_text(IGNORING_TESTS)
     output, outcomes = run_pytest(trial, "test_ignoring.py")
@@ -186,6 +187,7 @@ def test_the_hooks_use_only_options_that_pluggy_1_0_has():
     assert hooks and not any(options["wrapper"] for options in hooks)
 
 
+@pytest.mark.long
 def test_a_run_that_does_not_use_the_plugin_imports_nothing_else(trial):
     (trial.folder / "test_plain.py").write_text(
         "import sys\n"
@@ -219,6 +221,7 @@ def test_an_interrupted_test_leaves_nothing_behind(trial, number):
     assert len(list(trial.results.glob("ours/*/history.jsonl"))) == 1, "the second case must not start"
 
 
+@pytest.mark.long
 def test_the_guard_of_a_dead_test_runs_compose_in_the_environment_of_the_test(trial):
     program = """
 import os

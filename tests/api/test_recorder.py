@@ -23,6 +23,7 @@ def read(recorder, result, **options):
     recorder.operation("read", key="x", **options).ok(result)
 
 
+@pytest.mark.slow
 def test_threads_are_separate_clients_of_a_correct_store():
     recorder, store, started = Recorder(), {}, threading.Barrier(4)
 
@@ -40,6 +41,7 @@ def test_threads_are_separate_clients_of_a_correct_store():
     assert {event["process"] for event in recorder.history} == {0, 1, 2, 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock", [lambda: 5, lambda: datetime(2030, 1, 1)])
 @pytest.mark.parametrize("format", ["jsonl", "csv", "edn"])
 def test_a_stale_read_is_found_although_all_timestamps_are_equal(clock, format, tmp_path):

@@ -33,7 +33,6 @@ def valid(tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_a_run_in_another_thread_prints_nothing_and_changes_nothing(tmp_path, capfd, caplog):
     def state():
         logger = logging.getLogger("rashomon.harness")
@@ -57,7 +56,6 @@ def test_a_run_in_another_thread_prints_nothing_and_changes_nothing(tmp_path, ca
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_overlapping_runs_have_separate_logs(tmp_path):
     with logging_to(tmp_path / "other.log"), ThreadPoolExecutor() as pool:
         logging.getLogger("rashomon.harness").info("the other run")
@@ -81,7 +79,6 @@ def test_a_task_writes_to_the_log_of_its_own_run(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize(
     ("changes", "message"),
     [
@@ -100,8 +97,6 @@ def test_a_run_that_proves_nothing_does_not_pass(valid, changes, message):
         results.assert_as_expected()
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_no_runs_and_a_faulty_client_do_not_pass(valid):
     with pytest.raises(UnexpectedVerdict, match="no case was run"):
         CampaignResults([]).assert_as_expected()
@@ -109,8 +104,7 @@ def test_no_runs_and_a_faulty_client_do_not_pass(valid):
         CampaignResults([replace(valid.runs[0], client_bug="it caches")]).assert_as_expected()
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
+@pytest.mark.long
 def test_a_broken_limit_fails_the_assertion(tmp_path):
     faults = {"kill": {"target": "leader", "at_seconds": [1], "for_seconds": 2}}
     campaign = {**SHORT, "systems": "raft", "faults": faults, "require": {"failover_seconds": 0.05}}
@@ -139,6 +133,7 @@ def test_bad_input_is_rejected_before_anything_is_written(campaign, options, mes
     assert not (tmp_path / "results").exists()
 
 
+@pytest.mark.slow
 def test_the_seeds_of_a_search_form_a_single_case(tmp_path):
     search = {"systems": "raft", "expect": "violation", "until_violation": True}
     campaign = {**SHORT, "seeds": range(2), "cases": [search, {"systems": "multi-paxos"}]}
@@ -146,6 +141,7 @@ def test_the_seeds_of_a_search_form_a_single_case(tmp_path):
     assert [case.seeds for case in cases] == [(0, 1), (0,), (1,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("campaign", [{"systems": "mine.yaml"}, {"systems": "raft", "faults": "packet-loss"}])
 def test_a_machine_without_namespaces_lacks_an_ability(campaign, tmp_path, monkeypatch):
     monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "not permitted")
@@ -165,7 +161,6 @@ def test_a_system_that_does_not_start_raises_an_error(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_the_public_names_are_listed_without_importing_them():
     program = "import sys, rashomon; print(*dir(rashomon)); print(*(name for name in sys.modules if name.startswith('rashomon')))"
     names, modules = subprocess.check_output([sys.executable, "-c", program], text=True).splitlines()

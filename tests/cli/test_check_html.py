@@ -75,6 +75,7 @@ def test_the_command_on_the_page_repeats_an_option_for_each_value():
     assert "rashomon check history --means GONE=null --means ABSENT=null" in page.text
 
 
+@pytest.mark.slow
 def test_a_jepsen_history_without_times_shows_lines_and_its_text_stays_text():
     page = report_of(JEPSEN)
     assert "line 4 - 5" in page.text and ".000 s" not in page.text and "Throughput" not in page.text
@@ -82,22 +83,26 @@ def test_a_jepsen_history_without_times_shows_lines_and_its_text_stays_text():
     assert "</script><img src=x>" in page.text and "img" not in dict(page.elements)
 
 
+@pytest.mark.slow
 def test_a_valid_history_has_a_timeline_and_no_proof():
     page = report_of(PORCUPINE)
     assert "findings" not in sections(page) and len(page.data["operations"]["call"]) == 2
 
 
+@pytest.mark.slow
 def test_an_allowed_anomaly_is_not_shown_as_a_violation():
     assert sections(report_of(WRITE_SKEW))[0] == "allowed"
     page = report_of(WRITE_SKEW, "--model", "serializable")
     assert "must precede T2" in page.text and page.data["findings"][0]["rows"] == [0, 1]
 
 
+@pytest.mark.slow
 def test_verdicts_without_findings_have_the_right_headline():
     assert "A violation was found" in report_of(STALE, "--verdict-only").text
     assert "No verdict" in report_of("f,value,call,return\nwrite,1,0,\n").text
 
 
+@pytest.mark.slow
 def test_a_truncated_last_line_does_not_prevent_the_report():
     page = report_of(JEPSEN + "{:process 1, :type :inv")
     assert "omit a part of the history" in page.text and len(page.data["operations"]["call"]) == 2
@@ -112,7 +117,7 @@ def test_a_pipe_is_read_once_for_the_check_and_the_report():
     assert len(Page(Path("out.html").read_text("utf-8")).data["operations"]["call"]) == 3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_report_of_a_run_keeps_its_sections_and_leaves_the_run_unchanged():
     options = ["lost-write", "--only", "primary-backup", "--cluster", "simulated"]
     assert CliRunner().invoke(run_command, options, catch_exceptions=False).exit_code == 0

@@ -117,6 +117,7 @@ def test_without_a_command_the_help_is_printed() -> None:
     assert "Run tests:" in result.output
 
 
+@pytest.mark.slow
 def test_a_built_in_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert "campaign: quickstart" in rashomon("run", "quickstart", "--dry-run").output
@@ -125,7 +126,7 @@ def test_a_built_in_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: p
     assert snapshot("unknown campaign 'quikstart': did you mean 'quickstart'?") in wording(misspelt.output)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("what", ["campaigns", "systems", "bugs", "machines", "faults", "workloads", "checkers"])
 def test_lists(what: str) -> None:
     expected = {
@@ -143,7 +144,7 @@ def test_lists(what: str) -> None:
         assert word in wording(result.output)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("topic", "text"),
     [
@@ -200,7 +201,7 @@ def test_whatever_installed_packages_have_under_their_names_is_listed(
     ) in wording(result.output)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_text_of_a_campaign_never_reaches_the_terminal_raw(tmp_path: Path) -> None:
     campaign = tmp_path / "red.yaml"
     operation = "{at_seconds: 0.1, process: 0, replica: n1, f: read, key: k}"
@@ -220,6 +221,7 @@ def test_an_error_in_a_campaign_is_one_sentence_and_exit_code_3(tmp_path: Path) 
     assert result.output == f"rashomon: {campaign}:2: unknown fault 'partiton': did you mean 'partition'?\n"
 
 
+@pytest.mark.slow
 def test_a_dry_run_prints_cases_and_runs_nothing(tmp_path: Path) -> None:
     campaign = tmp_path / "two.yaml"
     campaign.write_text("systems: [multi-paxos, primary-backup]\n")
@@ -231,7 +233,7 @@ def test_a_dry_run_prints_cases_and_runs_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "r").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_after_a_valid_run_of_a_user_protocol_the_next_command_explores(tmp_path: Path) -> None:
     campaign = tmp_path / "mine.yaml"
     campaign.write_text(
@@ -265,6 +267,7 @@ def test_check_prints_the_operations_of_a_violation(tmp_path: Path) -> None:
     assert "process 1" in result.output
 
 
+@pytest.mark.slow
 def test_one_unknown_result_among_valid_ones_decides_the_exit_code_of_check(tmp_path: Path) -> None:
     campaign = tmp_path / "short.yaml"
     campaign.write_text(
@@ -378,7 +381,7 @@ def test_an_error_in_run_yaml_is_one_sentence_and_exit_code_3(tmp_path: Path, co
     assert len(result.output.splitlines()) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_seeds_are_tried_until_one_has_a_violation(tmp_path: Path) -> None:
     campaign = tmp_path / "trial.yaml"
     campaign.write_text("""

@@ -47,6 +47,7 @@ def fail(sentence: str) -> Any:
     return look
 
 
+@pytest.mark.slow
 def test_a_machine_that_has_everything() -> None:
     for cluster in ("local", "docker", "simulated"):
         done = run("--cluster", cluster)
@@ -54,6 +55,7 @@ def test_a_machine_that_has_everything() -> None:
         assert " no " not in done.output and len(done.output.splitlines()) <= 17
 
 
+@pytest.mark.slow
 def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "_docker", fail("the Docker engine does not answer; start it"))
     assert "docker clusters no" in " ".join(run().output.split()) and run().exit_code == 0
@@ -63,6 +65,7 @@ def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyP
     assert snapshot("docker clusters can't run here yet: see docker clusters") in wording(done.output)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "value", "advice"),
     [
@@ -79,6 +82,7 @@ def test_each_missing_prerequisite_comes_with_advice(
     assert done.exit_code == 4 and advice in wording(done.output)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("hard", "code"), [(8192, 0), (resource.RLIM_INFINITY, 0), (256, 4)])
 def test_only_the_hard_limit_of_open_files_counts(monkeypatch: pytest.MonkeyPatch, hard: int, code: int) -> None:
     """Runs raise the soft limit, which is 256 on macOS."""

@@ -32,6 +32,7 @@ def no_clean_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.clusters.cleanup.clean_up", list)
 
 
+@pytest.mark.slow
 def test_the_help_of_each_fault_lists_its_options() -> None:
     for name in FAULTS.paths:
         result = CliRunner().invoke(main, ["fault", name, "--help"], prog_name="rashomon")

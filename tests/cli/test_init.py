@@ -66,6 +66,7 @@ def written(name: str) -> tuple[RunSpec, ExternalSystem]:
     return case, system
 
 
+@pytest.mark.slow
 def test_a_compose_file_of_a_known_system(directory: Path) -> None:
     assert init("docker-compose.yml").exit_code == 0
     case, system = written("etcd")
@@ -91,6 +92,7 @@ def test_systems_are_known_by_image_or_program(service: dict[str, Any], system: 
     assert (database and database.client) == system
 
 
+@pytest.mark.slow
 def test_a_single_service_of_a_compose_file() -> None:
     assert init("docker-compose.yml", "--replicas", "web").exit_code == 0
     case, system = written("store")
@@ -99,16 +101,19 @@ def test_a_single_service_of_a_compose_file() -> None:
     assert system.description.http.port == 8080
 
 
+@pytest.mark.slow
 def test_a_program_is_found_from_the_directory_of_its_replica() -> None:
     assert init("--run", "python3 ./server.py $ME").exit_code == 0
     _, system = written("store")
     assert system.description.run == 'exec python3 "$HERE/server.py" $ME'
 
 
+@pytest.mark.slow
 def test_init_says_that_it_has_written_no_version() -> None:
     assert "store.yaml has no `version`" in init("--run", "python3 ./server.py $ME").output
 
 
+@pytest.mark.slow
 def test_a_command_may_have_variables_and_absolute_paths() -> None:
     assert init("--run", "PORT=80 /bin/sh server.py").exit_code == 0
     _, system = written("store")
@@ -122,6 +127,7 @@ def test_a_class_to_be_completed() -> None:
     assert "(host, 99)" in Path("my-own_client.py").read_text("utf-8")
 
 
+@pytest.mark.slow
 def test_a_cluster_that_runs_already() -> None:
     assert init("--addresses", "db1:2379, [::1]:2379,db3", "--client", "etcd").exit_code == 0
     case, system = written("store")
@@ -171,7 +177,7 @@ def in_terminal(answers: str) -> tuple[int, str]:
         return process.wait(60), output.decode()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_prompts_have_sensible_defaults() -> None:
     code, output = in_terminal("\n./server\n\n\n\n\nGET /values/{key}\n\n")
     assert code == 0, output
@@ -183,7 +189,7 @@ def test_prompts_have_sensible_defaults() -> None:
     assert "consistency linearizable assumed consistency" in " ".join(output.split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_terminal_is_asked_for_the_promise() -> None:
     code, output = in_terminal("\n./server\n\n\nstrong\neventual\n\n\n\n")
     assert code == 0 and "'strong' is not one of" in output, output
@@ -191,7 +197,7 @@ def test_a_terminal_is_asked_for_the_promise() -> None:
     assert "consistency eventual declared consistency" in " ".join(output.split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_end_of_input_leaves_nothing_behind(directory: Path) -> None:
     code, output = in_terminal("y\ndb1:80\n\x04")
     assert code == EXIT_INTERRUPTED, output
@@ -199,6 +205,7 @@ def test_end_of_input_leaves_nothing_behind(directory: Path) -> None:
     assert sorted(path.name for path in directory.iterdir()) == ["docker-compose.yml", "server.py"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", ["http", "python", *BUILTIN_CLIENTS])
 def test_the_campaign_sends_deletes_if_the_client_can(client: str) -> None:
     assert init("--run", "server", "--client", client).exit_code == 0
@@ -208,6 +215,7 @@ def test_the_campaign_sends_deletes_if_the_client_can(client: str) -> None:
     assert bool(case.workload.options.get("delete")) == can_delete
 
 
+@pytest.mark.slow
 def test_a_renamed_constant_of_a_built_in_client_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     systems = shutil.copytree(clients.BUILTIN_SYSTEMS_DIRECTORY, tmp_path / "systems")
     client = systems / "etcd_client.py"
@@ -218,6 +226,7 @@ def test_a_renamed_constant_of_a_built_in_client_is_an_error(tmp_path: Path, mon
     assert not Path("store_client.py").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "options", "replicas"),
     first_is_fast(

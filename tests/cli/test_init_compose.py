@@ -72,6 +72,7 @@ def said(services: str, files: dict[str, str] | None = None, *options: str) -> s
     return result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "dependency"),
     [("clickhouse/clickhouse-keeper", ""), ("zookeeper", "depends_on: [k1]"), ("acme/quorum", "depends_on: [k1]")],
@@ -82,6 +83,7 @@ def test_the_coordinators_of_a_database_are_not_its_replicas(image: str, depende
     assert replicas_of(guessed("\n".join([*coordinators, *servers]))) == "s1 s2"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("port", "title"), [(5432, "PostgreSQL"), (3306, "MySQL"), (6379, "Redis"), (9042, "Cassandra")]
 )
@@ -91,6 +93,7 @@ def test_the_port_of_a_database_gets_no_http_client(port: int, title: str) -> No
     assert "http:" not in Path("store.yaml").read_text()
 
 
+@pytest.mark.slow
 def test_an_application_on_a_database() -> None:
     assert said(SHOP) == snapshot("""\
 Guessed from compose.yaml:
@@ -159,6 +162,7 @@ faults:
 """)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("volumes", "has_records"), first_is_fast([("[data:/data]", True), ("[]", False)]))
 def test_an_application_on_a_storage_service_of_its_own(volumes: str, has_records: bool) -> None:
     said(f"""
@@ -170,7 +174,7 @@ def test_an_application_on_a_storage_service_of_its_own(volumes: str, has_record
     assert ("kill: {target: memos}" in Path("break-store.yaml").read_text()) is has_records
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_example_assertion_can_be_switched_on() -> None:
     said(SHOP)
     keys, _, example = Path("store.yaml").read_text().partition("# assertions")
@@ -179,7 +183,7 @@ def test_the_example_assertion_can_be_switched_on() -> None:
     assert written("other")[0].checks.assertions == ["every order is paid"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_example_flow_can_be_switched_on(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ADMIN_PASSWORD", "open-sesame")
     said(SHOP)
@@ -188,6 +192,7 @@ def test_the_example_flow_can_be_switched_on(monkeypatch: pytest.MonkeyPatch) ->
     assert written("other")[0].workload.options["flow"] == "coupons"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", first_is_fast(["primary", "client", "n1", "on"]))
 def test_a_service_can_have_a_name_that_means_something_else(name: str) -> None:
     said(f"api: {{build: ., ports: [80]}}\n'{name}': {{image: postgres}}")
@@ -249,6 +254,7 @@ def test_roles(service: str, role: Role) -> None:
     assert guessed(f"{service}\nother: {{image: redis}}").roles[service.partition(":")[0]] is role
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "replicas"),
     [
@@ -294,6 +300,7 @@ def test_the_campaign_names_only_a_database_that_the_application_can_reach() -> 
     assert "{from: api, to: cache}" in Path("break-store.yaml").read_text()
 
 
+@pytest.mark.slow
 def test_the_services_that_are_not_started_are_those_that_a_run_leaves_out() -> None:
     services = """
         api: {build: ., ports: [80], depends_on: [db]}
@@ -310,11 +317,13 @@ def test_the_services_that_are_not_started_are_those_that_a_run_leaves_out() -> 
     assert [(instance.service, instance.is_job) for instance in run] == [("api", False), ("db", False)]
 
 
+@pytest.mark.slow
 def test_the_campaign_names_no_database_that_a_run_leaves_out() -> None:
     services = "api: {build: ., profiles: [a], environment: [HOST=db]}\ndb: {image: postgres, profiles: [a]}"
     assert snapshot("db is not started (profile a): set COMPOSE_PROFILES") in said(services)
 
 
+@pytest.mark.slow
 def test_the_campaign_kills_workers_and_brokers() -> None:
     said("""
         api: {build: ., ports: [80], depends_on: [events, db, results]}
@@ -335,6 +344,7 @@ def test_the_campaign_kills_workers_and_brokers() -> None:
 """)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "is_warned"),
     first_is_fast(
@@ -397,6 +407,7 @@ def test_anchors_extends_include_and_profiles_in_a_file_from_windows() -> None:
     assert [(service.name, service.instances) for service in guess.replicas] == [("e4", 2), ("e1", 1), ("e2", 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "sentence"),
     first_is_fast(
@@ -434,6 +445,7 @@ def constant(name: str) -> Any:
     return names[name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "expected"),
     first_is_fast(
@@ -465,6 +477,7 @@ def test_the_client_gets_the_credentials(keys: str, expected: dict[str, Any]) ->
     assert constant("LOGIN") == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "files"),
     first_is_fast(
@@ -505,6 +518,7 @@ def test_a_broken_file_is_rejected(services: str, sentence: str) -> None:
     assert sentence in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "files", "sentence"),
     [
@@ -526,7 +540,7 @@ def test_a_file_that_expands_too_far_is_rejected(services: str, files: dict[str,
     assert sentence in " ".join(result.output.split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "value",
     ["7000", "null", "''", "[]", "[[1], null]", "{a: [1]}", "true", "!reset", "!override [1]", '"\'"', '"a\\0"'],
@@ -541,12 +555,14 @@ def test_no_type_of_value_causes_a_crash(value: str) -> None:
             assert result.exit_code in (0, EXIT_BAD_INPUT), (key, result.output)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("given", "port"), [(8000, 8080), (8080, 8080), (9000, 9000)])
 def test_a_published_port_stands_for_the_port_in_the_container(given: int, port: int) -> None:
     said('one: {build: ., ports: ["8000:8080"]}', None, "--port", str(given))
     assert load_external_system(str(Path("store.yaml").resolve())).description.http.port == port
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("peer", "has_tls"),
     [

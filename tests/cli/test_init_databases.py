@@ -28,6 +28,7 @@ def assemble() -> str:
     return written("store")[1].description.assemble
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "files"),
     first_is_fast(
@@ -65,6 +66,7 @@ def test_the_client_gets_the_port_of_the_file(keys: str, files: dict[str, str]) 
     assert constant("PORT") == 7000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", BUILTIN_CLIENTS)
 def test_every_built_in_client_takes_the_port_option(client: str) -> None:
     assert init("--name", "store", "--run", "./server", "--client", client, "--port", "7000").exit_code == 0
@@ -73,6 +75,7 @@ def test_every_built_in_client_takes_the_port_option(client: str) -> None:
     assert "PORT_BY_REPLICA.get(" in code
 
 
+@pytest.mark.slow
 def test_each_replica_can_have_its_own_port() -> None:
     said("""
         docs1: {image: mongo, command: --replSet docs --port 7001, scale: 2}
@@ -82,6 +85,7 @@ def test_each_replica_can_have_its_own_port() -> None:
     assert '{"_id": 2, "host": "n3:7002"}' in assemble()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("client", "file", "text"),
     [("http", "store.yaml", "port: [81, 82]"), ("python", "store_client.py", '{"n1": 81, "n2": 82}[host]')],
@@ -93,6 +97,7 @@ def test_a_service_of_your_own_can_have_a_port_for_each_replica(client: str, fil
     assert text in Path(file).read_text()
 
 
+@pytest.mark.slow
 def test_sentinels_in_their_own_containers() -> None:
     services = """
         redis1: {image: redis, command: --requirepass data}
@@ -108,12 +113,14 @@ def test_sentinels_in_their_own_containers() -> None:
     assert constant("MASTER_NAME") == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("script", "has_sentinel"), [("./server", False), ("redis-sentinel a & redis-server", True)])
 def test_a_command_has_a_sentinel_only_if_it_starts_one(script: str, has_sentinel: bool) -> None:
     init("--name", "store", "--client", "redis", "--run", script)
     assert options()["sentinel"] is has_sentinel
 
 
+@pytest.mark.slow
 def test_the_source_of_mysql_comes_first_and_gets_the_writes() -> None:
     said("""
         db1: {image: mariadb, environment: [MARIADB_MASTER_HOST=db2]}
@@ -126,6 +133,7 @@ def test_the_source_of_mysql_comes_first_and_gets_the_writes() -> None:
     assert description.assemble.index("Binlog Dump") < description.assemble.index("CREATE TABLE")
 
 
+@pytest.mark.slow
 def test_mysql_starts_to_replicate_in_the_database_of_the_project() -> None:
     said("db1: &db {image: mysql, environment: [MYSQL_ROOT_PASSWORD=sesame, MYSQL_DATABASE=shop]}\ndb2: *db")
     assert "follow n2 3306" in assemble()
@@ -134,6 +142,7 @@ def test_mysql_starts_to_replicate_in_the_database_of_the_project() -> None:
     assert constant("LOGIN")["database"] == "shop"
 
 
+@pytest.mark.slow
 def test_an_arbiter_joins_the_replica_set() -> None:
     said("db1: &db {image: mongo, command: --replSet a}\ndb2: *db\narbiter: *db")
     assert '"host": "arbiter:27017", "arbiterOnly": true' in assemble()
@@ -149,16 +158,19 @@ def test_a_script_can_take_the_password_of_redis_from_a_secret() -> None:
     assert constant("LOGIN") == {"password": "sesame"}
 
 
+@pytest.mark.slow
 def test_redis_with_sentinels_is_more_likely_under_test_than_its_application() -> None:
     guess = guessed("r1: {image: redis}\nr2: {image: redis}\nsentinel: {image: redis}\napp: {build: ., ports: [80]}")
     assert replicas_of(guess) == "r1 r2"
 
 
+@pytest.mark.slow
 def test_the_primary_of_group_replication_is_looked_up() -> None:
     said("db1: &db {image: mysql, command: --group-replication-start-on-boot=on}\ndb2: *db")
     assert options()["source"] == "group"
 
 
+@pytest.mark.slow
 def test_the_password_of_patroni_is_in_the_client_but_not_in_the_description() -> None:
     files = {"p.yml": "postgresql: {authentication: {superuser: {username: admin, password: sesame}}}"}
     said("pg: {image: patroni, volumes: [./p.yml:/p.yml]}", files)
@@ -166,12 +178,14 @@ def test_the_password_of_patroni_is_in_the_client_but_not_in_the_description() -
     assert "sesame" not in Path("store.yaml").read_text()
 
 
+@pytest.mark.slow
 def test_a_client_can_be_chosen_for_another_image() -> None:
     said("db: {image: cockroach, command: start-single-node --insecure}", None, "--client", "postgresql")
     assert constant("PORT") == 26257
     assert "cockroach sql" in assemble()
 
 
+@pytest.mark.slow
 def test_consul_gets_the_built_in_requests() -> None:
     said("a: {image: consul, command: agent -server -http-port 7000}")
     http = written("store")[1].description.http
@@ -180,12 +194,14 @@ def test_consul_gets_the_built_in_requests() -> None:
     assert http.operations["write"].request == "PUT /v1/kv/{key}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("tag", "path"), [("v3.2.1", "/v3alpha/"), ("latest", "/v3beta/"), ("v3.5.9", "/v3/")])
 def test_the_gateway_of_etcd_depends_on_its_version(tag: str, path: str) -> None:
     said(f"a: {{image: 'quay.io/coreos/etcd:{tag}'}}")
     assert constant("API") == path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "service", "role"),
     [
@@ -203,6 +219,7 @@ def test_jobs_and_controllers_are_no_replicas(image: str, service: str, role: Ro
     assert replicas_of(guess) == "db1 db2"
 
 
+@pytest.mark.slow
 def test_a_member_of_redis_cluster_can_also_create_it() -> None:
     said("""
         r1: {image: redis-cluster, environment: {REDIS_NODES: r1 r2}}
@@ -212,6 +229,7 @@ def test_a_member_of_redis_cluster_can_also_create_it() -> None:
     assert options()["cluster"] is True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("variable", ["ETCD_INITIAL_CLUSTER_TOKEN=a", "ETCD_PEER_CLIENT_CERT_AUTH=true"])
 def test_other_secrets_are_no_passwords(variable: str) -> None:
     output = said(f"a: {{image: etcd, environment: [{variable}]}}")
@@ -219,6 +237,7 @@ def test_other_secrets_are_no_passwords(variable: str) -> None:
     assert "rashomon run" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "sentence"),
     [
@@ -251,6 +270,7 @@ def test_no_run_is_advised_without_a_working_client(services: str, sentence: str
     assert "rashomon run" not in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "stores", "other", "replicas"),
     [
@@ -279,6 +299,7 @@ def test_consul_has_to_accept_clients_from_other_containers() -> None:
     assert "rashomon run" not in output
 
 
+@pytest.mark.slow
 def test_the_image_of_a_vendor_is_recognized_by_its_name_and_port() -> None:
     said("""
         db1: &db {image: acme/acme-postgres, ports: [5432], environment: [PG_ROOT_PASSWORD=sesame]}
@@ -290,6 +311,7 @@ def test_the_image_of_a_vendor_is_recognized_by_its_name_and_port() -> None:
     assert constant("LOGIN") == {"user": "postgres", "dbname": "postgres", "password": "sesame"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "is_created"),
     first_is_fast(
@@ -321,6 +343,7 @@ def test_replicas_cannot_reach_each_other_through_published_ports(keys: str, is_
     assert ("reach each other through host.docker.internal" in output) is is_blocked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "is_stale"), [("", True), ("--wsrep_sync_wait=0", True), ("--wsrep-sync-wait=7", False)]
 )
@@ -329,6 +352,7 @@ def test_the_stale_reads_of_galera_are_announced(flag: str, is_stale: bool) -> N
     assert ("Galera allows stale reads" in output) is is_stale
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("flag", "is_local"), [("", True), ("--skip-grant-tables", False)])
 def test_mysql_from_a_package_has_no_account_for_the_client(flag: str, is_local: bool) -> None:
     files = {"Dockerfile": "FROM debian:12\nRUN apt-get install -y mariadb-server"}
@@ -336,6 +360,7 @@ def test_mysql_from_a_package_has_no_account_for_the_client(flag: str, is_local:
     assert ("root can log in only locally" in output) is is_local
 
 
+@pytest.mark.slow
 def test_the_replicas_of_mysql_can_have_their_own_password() -> None:
     services = """
         db1: {image: mariadb, environment: [MARIADB_ROOT_PASSWORD=first]}
@@ -347,12 +372,14 @@ def test_the_replicas_of_mysql_can_have_their_own_password() -> None:
     assert "sesame" not in Path("store_client.py").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", ["image: 'mysql:5.6'", "image: 'mariadb:10.1', command: --wsrep-on"])
 def test_the_primary_key_fits_the_index_limit_of_old_servers(keys: str) -> None:
     said(f"db: {{{keys}}}")
     assert "VARBINARY(767) PRIMARY KEY" in assemble()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second", "replicas"),
     [
@@ -366,6 +393,7 @@ def test_the_role_in_a_name_needs_no_separator(first: str, second: str, replicas
     assert replicas_of(guessed(f"{first}: {{image: mysql}}\n{second}: {{image: mysql}}")) == replicas
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tag", "is_old"), [("3", True), ("4.2.8", True), ("4-xenial", True), ("4", False), ("4.4", False), ("8.2", False)]
 )
@@ -373,6 +401,7 @@ def test_mongodb_can_be_too_old_for_the_driver(tag: str, is_old: bool) -> None:
     assert ("need MongoDB 4.4" in said(f"db: {{image: 'mongo:{tag}'}}")) is is_old
 
 
+@pytest.mark.slow
 def test_the_client_of_tarantool_logs_in_and_creates_its_spaces() -> None:
     variables = "TARANTOOL_USER_NAME=shop, TARANTOOL_USER_PASSWORD=sesame"
     assert "rashomon run" in said(f"db: {{image: 'tarantool/tarantool:2.11', environment: [{variables}]}}")

@@ -55,6 +55,7 @@ def test_peers_are_the_replicas(layout: str, replicas: str) -> None:
     assert (replicas_of(guess), guess.is_certain) == (replicas, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("commands", "replicas"),
     [
@@ -74,6 +75,7 @@ def test_a_service_that_joins_is_a_replica_but_a_client_is_not(commands: list[st
     assert replicas_of(guessed(services)) == replicas
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replicas", "ports"),
     [("primary backup1 backup2", "[]"), ("kv kv-backup", "[]"), ("coordinator worker1 worker2", "[5000]")],
@@ -95,6 +97,7 @@ MYSQL = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "replicas"),
     [
@@ -108,6 +111,7 @@ def test_a_mounted_script_that_starts_no_server_is_a_job(script: str, replicas: 
     assert replicas_of(guessed(MYSQL, {"start": script})) == replicas
 
 
+@pytest.mark.slow
 def test_a_mounted_script_can_form_a_group() -> None:
     said(MYSQL, {"start": "mysqlsh root@db1 -e \"dba.createCluster('c').addInstance('db2')\""})
     description = Path("store.yaml").read_text()

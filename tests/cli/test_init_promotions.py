@@ -22,6 +22,7 @@ def keys_of(tmp_path: Path, start_lines: str, examples: str = "") -> dict[str, A
     return with_operator_commands(ReplicaSetup({}, lines=lines, lines_file=tmp_path / "lines"), examples, "").keys
 
 
+@pytest.mark.slow
 def test_a_command_is_for_any_replica_only_if_it_has_a_variable(tmp_path: Path) -> None:
     assert keys_of(tmp_path, "promote: up $PORT\nrejoin: down") == {"promote": "up $PORT", "rejoin": {"n1": "down"}}
     assert keys_of(tmp_path, "promote n3: c\npromote: b") == {"promote": {"n2": "b", "n3": "c"}}
@@ -33,11 +34,13 @@ def test_a_line_among_the_examples_is_no_example(tmp_path: Path) -> None:
     assert len(read_labelled(text, tmp_path / "examples", "", lambda host: True).usable) == 2
 
 
+@pytest.mark.slow
 def test_the_prose_of_a_readme_is_no_command(tmp_path: Path) -> None:
     assert keys_of(tmp_path, "", "promote: make a standby the primary\n") == {}
     assert keys_of(tmp_path, "", "promote: `curl localhost:2/up`\n") == {"promote": {"n2": "curl localhost:2/up"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lines", "message"),
     [("rejoin: down", "needs a line `promote:`"), ("promote: a $ME\npromote: b", "too many `promote:` lines")],

@@ -31,6 +31,7 @@ def surveyed_secrets(monkeypatch):
     return seen
 
 
+@pytest.mark.slow
 def test_the_replicas_are_the_database_and_not_its_application():
     services = """
         app: {image: shop, ports: ["8000:8000"], depends_on: [db-primary]}
@@ -41,6 +42,7 @@ def test_the_replicas_are_the_database_and_not_its_application():
     assert written("store")[1].description.replicas == ["db-primary", "db-replica"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reached_by_writer", "keys"),
     [
@@ -70,6 +72,7 @@ def test_the_roles_are_drafted_from_where_the_writes_appear(monkeypatch, reached
 MYSQL = "image: mysql, environment: {MYSQL_ROOT_PASSWORD: pw-0, MYSQL_USER: ann, MYSQL_PASSWORD: pw-1}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "url", "secrets"),
     [
@@ -95,6 +98,7 @@ def test_the_variable_of_a_standby_does_not_replace_the_password(monkeypatch):
     assert written("store")[1].client_options["secrets"] == {"password": "pw-1"}
 
 
+@pytest.mark.slow
 def test_a_password_that_is_already_in_the_usual_variable_stays_there(monkeypatch):
     monkeypatch.setenv("PGPASSWORD", "pw-1")
     output = said('node1: {image: "postgres:16"}\nnode2: {image: "postgres:16"}', None, "--client", POSTGRESQL)
@@ -102,6 +106,7 @@ def test_a_password_that_is_already_in_the_usual_variable_stays_there(monkeypatc
     assert written("store")[1].description.sql.password_variable == "PGPASSWORD"
 
 
+@pytest.mark.slow
 def test_the_password_of_a_key_file_goes_into_a_variable_too(monkeypatch, surveyed_secrets):
     services = 'node1: {image: "postgres:16"}\nnode2: {image: "postgres:16"}'
     output = said(services, None, "--client", "postgresql://ann:pw-1@localhost/shop?sslkey=/ann.key&sslpassword=pw-2")

@@ -76,6 +76,7 @@ def test_a_failed_run_is_listed_and_an_unwritable_job_page_changes_nothing(monke
     assert "the port is taken" in Path(document["summary"]).read_text("utf-8")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("presses", [1, 2])
 def test_ctrl_c_still_prints_a_document(presses, monkeypatch):
     def interrupted_run(*arguments, **options):
@@ -96,6 +97,7 @@ def test_bad_input_prints_no_document(command):
     assert "missing.yaml" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["run", "explore"])
 def test_a_dry_run_lists_the_planned_runs(command):
     assert document_of(command, "ours.yaml", "--dry-run", "--seed", "5")["planned"][0]["seed"] == 5
@@ -107,6 +109,7 @@ def test_numbers_that_json_lacks_become_strings(capsys):
     assert json.loads(capsys.readouterr().out)["value"] == ["NaN", "Infinity"]
 
 
+@pytest.mark.slow
 def test_the_output_of_child_processes_goes_to_standard_error():
     program = (
         "import os\nfrom rashomon.cli.output.json_document import json_output\n"

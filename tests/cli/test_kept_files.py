@@ -96,7 +96,7 @@ def cut(path, share):
     path.write_text("".join(lines[: int(share * len(lines))]))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["results.json", "history.jsonl"])
 @pytest.mark.parametrize("share", [0, 0.2, None])
 def test_the_report_of_a_run_outlives_damage_to_its_sources(run, name, share):
@@ -120,7 +120,7 @@ def test_the_report_of_a_run_outlives_results_without_most_keys(run, results):
     assert (run / "report.html").read_bytes() == page
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_report_of_a_killed_run_can_be_written_again(run):
     for name in ("report.html", "results.json"):
         (run / name).unlink()
@@ -160,6 +160,7 @@ def test_a_campaign_file_may_have_a_builtin_name():
     assert find_campaign(Path("quickstart")) == Path("quickstart")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "first_free"), [({"runs": 30}, 31), ({"minutes": 1.0}, 10_000_001)])
 def test_a_running_exploration_reserves_its_seeds(limit, first_free):
     Path("raft.yaml").write_text("{systems: raft, workloads: register}")

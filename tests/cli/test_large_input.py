@@ -21,6 +21,8 @@ from rashomon.common.files import atomic_file
 from rashomon.common.yaml_document import read_document
 from tests.support.snapshots import message_matches, wording
 
+pytestmark = pytest.mark.slow
+
 AVAILABILITY = ["availability", "--jobs", "1", "--system", "primary-backup", "--failures", "10"]
 
 
@@ -65,7 +67,7 @@ def test_availability_does_not_start_on_a_full_disk(tmp_path: Path, monkeypatch:
     assert snapshot("nines.svg (the disk is full): free some space") in wording(ran.stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_availability_keeps_its_result_if_the_disk_fills_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(path: Path, text: str) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")

@@ -67,6 +67,7 @@ class TestTranslation:
         assert not case.nemesis.streams
         assert not case.require
 
+    @pytest.mark.slow
     def test_every_option_reaches_the_campaign(self) -> None:
         cases = cases_of(
             "test --workload=txn-list-append --node-count=3 --concurrency=2n --time-limit 7 --rate 0.5 --latency 20 "
@@ -83,6 +84,7 @@ class TestTranslation:
         assert cases_of("test -w broadcast --topology tree4")[0].system.options["topology"] == "tree4"
         assert case.system.options["args"] == ["first", str(Path("node").absolute()), "--last"]
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("options", "names"),
         first_is_fast(
@@ -97,6 +99,7 @@ class TestTranslation:
         Path("nodes.txt").write_text("a\n")
         assert cases_of(f"test {options}")[0].replica_names == names
 
+    @pytest.mark.slow
     @needs_tracer
     @pytest.mark.parametrize(
         ("line", "clock"),
@@ -113,9 +116,11 @@ class TestTranslation:
         system = cases_of(line)[0].system
         assert (system.options["clock"], "clock" in system.stated) == (clock, "--clock" in line)
 
+    @pytest.mark.slow
     def test_a_rate_of_zero_sends_nothing(self) -> None:
         assert cases_of("test --rate 0")[0].clients.idle
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("seconds", first_is_fast([0.1, 1, 3, 20, 60]))
     def test_every_seed_injects_every_fault(self, seconds: float) -> None:
         (case,) = cases_of(f"test --time-limit {seconds} --nemesis {','.join(VARIANTS_BY_FAULT)}")
@@ -123,6 +128,7 @@ class TestTranslation:
             planned = plan_injections(case.nemesis.streams, seconds, seed)
             assert {injection.fault for injection in planned} == set(VARIANTS_BY_FAULT)
 
+    @pytest.mark.slow
     def test_partitions_alternate_with_healing_and_use_all_shapes(self) -> None:
         (case,) = cases_of("test --time-limit 600 --nemesis partition --nemesis-interval 5")
         planned = plan_injections(case.nemesis.streams, 600, seed=1)
@@ -138,11 +144,13 @@ class TestTranslation:
         (case,) = cases_of(f"test --node-count {nodes} --nemesis {','.join(possible)}")
         assert len(case.allowed_faults) == faults
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("flags", ["--key-count 2", "--nemesis partition --node-count 1", "--topology line"])
     def test_a_setting_that_the_test_would_lack_is_rejected(self, flags: str) -> None:
         result = maelstrom(f"test --dry-run --bin node -w echo {flags}")
         assert (result.exit_code, "has no effect" in result.stderr) == (3, True)
 
+    @pytest.mark.slow
     def test_options_that_cannot_affect_the_test_get_a_remark(self) -> None:
         line = "test --dry-run --bin node -w echo --node-count 2 --no-ssh --password secret"
         result = maelstrom(f"{line} --nemesis partition kill")
@@ -160,6 +168,7 @@ rashomon: `kill` is passed to the program as an argument: to inject it, write `-
         assert f"U+{ord(dashes.strip('-')[0]):04X}" in result.output
         assert "type `--runs`" in result.output
 
+    @pytest.mark.slow
     def test_the_program_can_get_a_typographic_dash(self) -> None:
         assert cases_of("test -- \N{EN DASH}x")[0].system.options["args"] == ["\N{EN DASH}x"]
 
@@ -210,6 +219,7 @@ rashomon: unknown subcommand 'tset': did you mean 'test'?
         assert all(getattr(cases[0].require, key) == limit for key, limit in challenge.goals.items())
         assert all(line in maelstrom("challenge").output for line in challenge.command_lines)
 
+    @pytest.mark.slow
     def test_only_the_second_test_of_6b_has_partitions_and_needs_availability(self) -> None:
         cases = cases_of("challenge 6B --runs 1")
         assert [(case.allowed_faults, case.require.success_rate) for case in cases] == [
@@ -217,6 +227,7 @@ rashomon: unknown subcommand 'tset': did you mean 'test'?
             ({"partition"}, 1),
         ]
 
+    @pytest.mark.slow
     def test_serve_uses_maelstroms_port(self, monkeypatch: pytest.MonkeyPatch) -> None:
         ports = []
         monkeypatch.setattr("rashomon.home.server.serve_app", lambda app, port, show: ports.append(port))
@@ -224,7 +235,7 @@ rashomon: unknown subcommand 'tset': did you mean 'test'?
         assert ports == [8080, 9000]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_terminal_the_report_and_json_have_the_same_figures() -> None:
     line = "test -w broadcast --node-count 3 --topology line --time-limit 0.5 --quiet-seconds 0.5 --rate 40 --seed 1"
     result = maelstrom(f"{line} -v --json --log-net-send --log-net-recv --bin", *program("go/flood"))
@@ -262,7 +273,7 @@ def test_a_violation_is_shrunk_and_its_replay_command_can_be_pasted() -> None:
     assert replayed.exit_code == 1 and "history.jsonl is byte-identical" in replayed.output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_tracer
 @pytest.mark.parametrize("clock", ["auto", "real"])
 def test_a_violation_at_a_high_rate_is_shrunk_unless_real_time_was_requested(clock: str) -> None:
@@ -275,7 +286,7 @@ def test_a_violation_at_a_high_rate_is_shrunk_unless_real_time_was_requested(clo
     assert (document["shrunk"] and document["shrunk"]["after"]["operations"]) == (1 if clock == "auto" else None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_tracer
 def test_the_campaign_of_the_manual_runs_from_python() -> None:
     Path("broadcast.py").symlink_to(program("c/broadcast")[0])
@@ -294,7 +305,7 @@ def test_a_missed_goal_fails_the_challenge_at_the_first_seed() -> None:
     assert result.output.endswith("Challenge 3e (broadcast with few messages) failed: too many messages with seed 1.\n")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_stops_the_nodes_and_keeps_the_results() -> None:
     Path("node").write_text(f'#!/bin/sh\necho $$ >&2\nexec "{program("node/echo")[0]}"\n')
     line = "maelstrom test -w echo --bin node --node-count 1 --rate 50 --time-limit 600 --runs 3 --log-stderr --log-net-recv"

@@ -24,8 +24,6 @@ from tests.cli.test_init_compose import SHOP, write
 from tests.support.ports import free_port
 from tests.support.search_runs import subjects_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
-
 
 def describe(services: str = SHOP, files: str = "ann.har") -> str:
     write(services)
@@ -38,6 +36,7 @@ def described():
     return make_system(str(Path("store.yaml").resolve()))
 
 
+@pytest.mark.slow
 def test_init_writes_a_short_description_and_says_how_to_record():
     output = describe()
     expected = "compose: compose.yaml\nreplicas: [api]\nhttp:\n  port: 8080\n  recording: ann.har\n"
@@ -50,6 +49,7 @@ def test_a_database_in_a_custom_image_is_recognized_by_its_settings():
     assert described().stores() == {"db": True}
 
 
+@pytest.mark.slow
 def test_existing_recordings_are_explored_next_and_the_runner_sees_them():
     files = [Path("ann.har").absolute(), Path("../bob.har").absolute()]
     for file in files:
@@ -61,6 +61,7 @@ def test_existing_recordings_are_explored_next_and_the_runner_sees_them():
     assert files[1] not in Needs([described()]).paths  # the runner would create a directory there
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "warning"),
     [
@@ -72,6 +73,7 @@ def test_init_names_unsupported_stores(services, warning):
     assert warning in describe(services)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "error"),
     [
@@ -94,6 +96,7 @@ def test_bad_input_changes_no_recording(command, error, monkeypatch):
     assert [path.read_text() for path in Path().glob("*.har")] == ["earlier"]
 
 
+@pytest.mark.slow
 def test_a_project_that_is_up_is_not_recorded(monkeypatch):
     describe()
     running = ClusterRecord("local-1", "local", None, facts={"folder": current_directory()})
@@ -102,6 +105,7 @@ def test_a_project_that_is_up_is_not_recorded(monkeypatch):
         record.record(described(), 1, Path("ann.har"), None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", ["'127.0.0.1:${UNSET_PORT:-%d}:8000'", "{target: 8000, published: %d}"])
 def test_the_published_port_is_used_if_it_is_free(entry):
     port = free_port()
@@ -110,6 +114,7 @@ def test_the_published_port_is_used_if_it_is_free(entry):
         assert first.getsockname() == ("127.0.0.1", port) != second.getsockname()
 
 
+@pytest.mark.slow
 def test_a_recording_identifies_a_search_but_is_not_copied():
     describe(files="$HERE/ann.har")
     Path("plan.yaml").write_text("systems: store.yaml\nworkloads: flows\n")

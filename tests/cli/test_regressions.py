@@ -104,6 +104,7 @@ def junit_outcomes():
     return {case.get("name").partition(":")[0]: case[-1].tag for case in cases}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("outcomes", "runs", "code", "tag"),
     [
@@ -122,6 +123,7 @@ def test_a_finding_is_repeated_until_it_recurs_or_has_enough_conclusive_repeats(
     assert (check().exit_code, len(staged.cases), junit_outcomes()) == (code, runs, {"findings/a.yaml": tag})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "runs"),
     [
@@ -138,12 +140,14 @@ def test_the_number_of_repeats_follows_from_the_file(staged, keys, runs):
     assert (check().exit_code, len({case.seed for case in staged.cases})) == (0, runs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("needed", "code"), [(["crash"], 0), (["pause"], 2), ([], 2)])
 def test_a_repeat_needs_only_the_faults_on_which_the_finding_depends(staged, needed, code):
     staged.add("a", "valid", faults={"both": ["kill", "pause"]}, symptoms=[{"faults": needed}])
     assert check().exit_code == code
 
 
+@pytest.mark.slow
 def test_findings_take_turns_and_begin_with_their_stored_seeds(staged):
     staged.add("a", "valid", "violation")
     staged.add("b", "valid")
@@ -153,6 +157,7 @@ def test_findings_take_turns_and_begin_with_their_stored_seeds(staged):
     assert [*junit_outcomes().values()] == ["failure", "system-out", "failure"]
 
 
+@pytest.mark.slow
 def test_a_repeat_waits_for_the_same_anomalies_as_its_search(staged):
     staged.add("a", "violation")
     check()
@@ -160,6 +165,7 @@ def test_a_repeat_waits_for_the_same_anomalies_as_its_search(staged):
     assert (case.expected_anomalies, Expectation.from_spec(case)) == (("lost write",), Expectation("valid"))
 
 
+@pytest.mark.slow
 def test_a_crash_point_that_a_fix_has_renamed_is_tried_after_any_call(staged):
     Path("store.yaml").write_text(f"run: exec true\n{HTTP}")
     faults = {"kill": {"trigger": {"call": ["rename a to b after write a"]}}}
@@ -172,7 +178,7 @@ def test_a_crash_point_that_a_fix_has_renamed_is_tried_after_any_call(staged):
     assert points == [["rename a to b after write a"], ["rename a to b"]]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_time_limit_ends_a_first_run_without_counting_as_an_interrupt(staged, monkeypatch):
     staged.add("a", "endless")
     monkeypatch.setattr(time, "monotonic", lambda: 1e6 if staged.cases else 0)
@@ -180,6 +186,7 @@ def test_the_time_limit_ends_a_first_run_without_counting_as_an_interrupt(staged
     assert (document["exit_code"], document["interrupted"], staged.order) == (2, False, "a")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("last", "code"), [("valid", 0), ("violation", 1)])
 def test_the_repeat_that_exceeds_the_time_is_the_last(staged, monkeypatch, last, code):
     staged.add("a", "valid", "valid", last)
@@ -187,6 +194,7 @@ def test_the_repeat_that_exceeds_the_time_is_the_last(staged, monkeypatch, last,
     assert (check("--minutes", "1").exit_code, staged.order) == (code, "aaa")
 
 
+@pytest.mark.slow
 def test_a_finding_without_a_turn_is_unknown(staged):
     staged.add("a", "valid")
     done = check("--minutes", "1e-9", "--json")
@@ -199,6 +207,7 @@ def test_ctrl_c_does_not_pass(staged):
     assert (check().exit_code, staged.order) == (130, "aa")
 
 
+@pytest.mark.slow
 def test_a_removed_finding_leaves_the_junit_file(staged):
     staged.add("a", "violation")
     staged.add("b", "valid")
@@ -207,12 +216,14 @@ def test_a_removed_finding_leaves_the_junit_file(staged):
     assert (check().exit_code, junit_outcomes()) == (0, {"findings/b.yaml": "system-out"})
 
 
+@pytest.mark.slow
 def test_several_paths_keep_their_expectations_without_the_flag(staged):
     staged.add("a", "valid", "valid", "violation")
     staged.add("b", "valid", expect="valid", until_violation=None, recurrence=None, seeds=1)
     assert (run("findings/a.yaml", "findings/b.yaml").exit_code, staged.order) == (0, "abaa")
 
 
+@pytest.mark.slow
 def test_only_selects_by_file(staged):
     staged.add("a", "violation")
     staged.add("b", "valid")
@@ -232,6 +243,7 @@ def test_a_directory_may_have_the_name_of_a_built_in_campaign():
     assert "bugs: the directory has no campaign" in run("bugs/", "--expect", "valid").stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mark", ["recurrence: {shown: 1, runs: 4}", "description: 'lost write: not repeated yet'"])
 def test_a_copied_finding_loads_as_in_its_search(mark):
     Path("store.yaml").write_text(f"run: exec true\n{HTTP}")

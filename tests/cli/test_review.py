@@ -42,6 +42,7 @@ def rows(report: RestartReport | None, **keys: Any) -> list[str]:
     return [" | ".join(row) for row in review_rows(load_external_system(str(describe(**keys))), report, False)]
 
 
+@pytest.mark.slow
 def test_only_what_the_trial_has_shown_is_measured() -> None:
     assert rows(REPORT, http=HTTP, without_clients=["n4"], consistency="sequential") == [
         "n1 | primary, port 8001 | measured | leader_role, http.port",
@@ -57,11 +58,13 @@ def test_only_what_the_trial_has_shown_is_measured() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_primary_that_alone_returns_the_write_may_be_a_router() -> None:
     report = replace(REPORT, healthy=HEALTHY._replace(holders=["n1"]))
     assert rows(report, http=HTTP)[0] == "n1 | primary, port 8001 | assumed | routers, leader_role, http.port"
 
 
+@pytest.mark.slow
 def test_a_cluster_without_a_leader_has_a_row_for_that() -> None:
     report = replace(REPORT, measured=Measured(start_seconds=1))
     assert rows(report, http=HTTP)[-1] == "failover | no leader was found | measured | measured.failover_seconds"
@@ -81,6 +84,7 @@ def test_without_a_trial_even_stored_times_are_assumed() -> None:
     assert {row.split(" | ")[2] for row in rows(None, http=HTTP, measured={"start_seconds": 1})} == {"assumed"}
 
 
+@pytest.mark.slow
 def test_a_database_has_levels_and_statements_for_new_tables() -> None:
     sql = {"url": "postgresql://app@localhost/app", "port": HTTP["port"], "after_create": "SELECT spread('{table}')"}
     table = rows(
@@ -110,6 +114,7 @@ def checked(monkeypatch: pytest.MonkeyPatch, report: RestartReport, **keys: Any)
     return result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("failover", "is_named"), [(25, False), (0.1, True), (None, True)])
 def test_a_contradicted_or_missing_time_is_named(
     monkeypatch: pytest.MonkeyPatch, failover: float | None, is_named: bool
@@ -120,6 +125,7 @@ def test_a_contradicted_or_missing_time_is_named(
     assert ("  measured: {start_seconds: 1" in result.output) is is_named
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "exit_code", "words"),
     [

@@ -86,7 +86,7 @@ def cases_in(output: str) -> list[str]:
     return cases
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_valid_case_of_a_builtin_protocol() -> None:
     output = run(f"{SIMULATED}systems: raft\nduration_seconds: 10\nfaults: {{all: [partition, kill, pause, latency]}}")
     assert len(cases_in(output)) == 1
@@ -116,7 +116,7 @@ In a browser: rashomon serve results
 """)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_of_a_builtin_protocol_has_its_details_in_the_report_and_behind_verbose() -> None:
     campaign = f"""{SIMULATED}duration_seconds: 4
 systems: {{primary-backup: {{replication: async, replication_interval_seconds: 10}}}}
@@ -155,7 +155,7 @@ In a browser: rashomon serve results
     assert verbose.count("    lost write: ") > 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_tracer
 def test_the_cases_of_a_program() -> None:
     line = "maelstrom test -w broadcast --node-count 3 --time-limit 5 --nemesis partition --seed 1 --shrink-seconds 0"
@@ -213,7 +213,7 @@ mine N/N  store, register, none, seed N  (N replica, local, N s, expect valid)
     assert violation.count("n1 was killed") + violation.count(", and was killed") == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("settings", "seconds", "fails_over"),
     [
@@ -233,7 +233,7 @@ def test_a_failover_time_is_printed_only_after_a_takeover(settings: str, seconds
     assert bool(re.search(r"\| [\d.]+ s \|", Path("results/mine/summary.md").read_text("utf-8"))) == fails_over
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_table_has_one_line_for_each_case() -> None:
     table = rashomon("run", "quickstart", "--cluster", "simulated", "--duration", "4").split("\n\n")[1]
     assert table.splitlines()[:4] == snapshot(
@@ -287,7 +287,7 @@ def test_what_weakens_a_verdict_is_printed_by_default(capsys: pytest.CaptureFixt
 """)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_long_proof_is_cut_unless_verbose(capsys: pytest.CaptureFixture[str]) -> None:
     Path("report.html").touch()
 
@@ -350,7 +350,7 @@ def test_the_demo_has_a_short_report_and_ends_with_its_lesson() -> None:
     assert output.split("\n\n")[-1].startswith("The lesson: ")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_suggested_command_quotes_its_path() -> None:
     output = run(f"{SIMULATED}systems: raft\nduration_seconds: 1", "--results", "my results")
     assert "rashomon serve 'my results'" in output

@@ -29,7 +29,7 @@ def render(width: int, expand: bool = False) -> str:
     return output.getvalue()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("expand", [False, True])
 def test_every_word_is_printed_whole_at_every_width(expand: bool) -> None:
     words = {word for row in (HEADINGS, *ROWS) for cell in row for word in cell.split()}

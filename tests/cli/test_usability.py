@@ -50,7 +50,7 @@ def test_the_help_lists_every_command_in_exactly_one_group() -> None:
         assert tuple(re.findall(r"(?m)^  (\S+)", section)) == names
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_main_help_imports_no_command() -> None:
     program = (
         "import sys; from rashomon.cli.main import main; main(['--help'], standalone_mode=False); "
@@ -94,6 +94,7 @@ def test_systems_can_be_named_in_every_spelling(command: list[str], spelling: li
     assert parse(*command, *spelling)["systems"] == ("raft", "paxos")
 
 
+@pytest.mark.slow
 def test_other_options_have_both_spellings() -> None:
     Path("run.yaml").touch()
     assert parse("selftest", "--bugs", "a,b", "--bug", "c")["bugs"] == ("a", "b", "c")

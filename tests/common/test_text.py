@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from rashomon.common.text import capitalize, counted, join_names, list_first, list_names, shorten
 
 
@@ -10,6 +12,7 @@ def test_a_count_agrees_with_its_noun() -> None:
     assert counted(2, "history", "histories") == "2 histories"
 
 
+@pytest.mark.slow
 def test_only_the_first_letter_is_capitalized() -> None:
     assert [capitalize(text) for text in ("", "the URL")] == ["", "The URL"]
 

@@ -9,7 +9,7 @@ import pytest
 from rashomon.simulation.generate.run import GENERATOR_VERSION
 from tests.compatibility.generated_specs import STORED, digest_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
+pytestmark = pytest.mark.slow
 
 RECORD = json.loads(STORED.read_text())
 UPDATE = "run `python -m tests.compatibility.generated_specs`"

@@ -55,7 +55,7 @@ STEPS = st.lists(st.one_of(CLAIMS, st.integers(1, 4)), max_size=20)
 # Links
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(STEPS, st.lists(st.booleans(), min_size=20, max_size=20))
 @settings(max_examples=60)
 def test_link_conditions_always_reflect_all_claims(steps: list[object], broken: list[bool]) -> None:
@@ -86,6 +86,7 @@ def test_link_conditions_always_reflect_all_claims(steps: list[object], broken: 
     assert not network.impaired_links()
 
 
+@pytest.mark.slow
 @given(st.lists(CONDITIONS, min_size=1, max_size=5))
 def test_the_strongest_condition_does_not_depend_on_the_order_and_is_no_weaker_than_any(
     conditions: list[Condition],
@@ -175,7 +176,7 @@ REPLICA_STEPS = st.lists(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(REPLICA_STEPS)
 @settings(max_examples=60)
 def test_replica_states_always_reflect_all_claims(steps: list[object]) -> None:
@@ -225,6 +226,7 @@ def test_a_replica_is_restarted_when_its_last_kill_heals() -> None:
     assert sorted(cluster.actions) == ["kill n1", "kill n2", "restart n1", "restart n2"]
 
 
+@pytest.mark.slow
 def test_a_replica_that_fails_to_restart_does_not_prevent_other_restarts() -> None:
     cluster = FakeCluster(3)
     replicas = cluster.context().replicas

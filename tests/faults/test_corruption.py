@@ -35,6 +35,7 @@ class ClusterWithFiles(FakeCluster):
         return super().wipe(replica)
 
 
+@pytest.mark.slow
 def test_repeated_injections_damage_only_a_minority(tmp_path: Path) -> None:
     context, fault = ClusterWithFiles(tmp_path).context(), make_fault("corrupt", {})
     for number in range(8):

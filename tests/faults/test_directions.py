@@ -135,7 +135,7 @@ def test_a_stream_without_requests_is_reset(connect, name, options):
         n2.recv(100)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_packets_are_lost_only_on_their_way_to_n2(wire):
     inject(cluster_on(wire), "packet-loss", {**N1_TO_N2, "share": 1})
     assert wire.ping(THERE, 0.3).request_arrived is False
@@ -157,7 +157,7 @@ MEASURED = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "options", "expected"), MEASURED)
 def test_the_evidence_covers_the_connections_of_both_sides(wire, name, options, expected):
     fault, context, injection = inject(cluster_on(wire), name, options)
@@ -167,6 +167,7 @@ def test_the_evidence_covers_the_connections_of_both_sides(wire, name, options, 
     assert {measurement.get("expected") for measurement in evidence.measurements} == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "options", "actual"),
     [
@@ -182,7 +183,7 @@ def test_a_fault_that_spares_responses_is_ineffective(name, options, actual):
     assert fault.verify(context, injection).effective is False
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_one_way_partition_that_cuts_both_directions_is_ineffective(wire):
     fault, context, injection = inject(cluster_on(wire), "partition", N1_TO_N2)
     wire.apply({BACK: Condition(Mode.DROP)})
@@ -222,6 +223,7 @@ def test_packet_faults_in_opposite_directions_add_up():
     assert cluster.packet_faults[THERE] == cluster.packet_faults[BACK] == PacketFaults(lost=1.0)
 
 
+@pytest.mark.slow
 def test_runs_follow_the_data_unless_every_message_is_a_request(tmp_path):
     (tmp_path / "trial.yaml").write_text("systems: [redis, raft]")
     assert [system_of(case).traits.sends_data_in_responses for case in load_campaign(tmp_path / "trial.yaml")] == [

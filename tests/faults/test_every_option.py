@@ -28,7 +28,7 @@ from rashomon.node.registry import UnknownName
 from rashomon.simulation.simulator.run import simulate
 from tests.support.recording_cluster import RecordingCluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 Options = dict[str, Any]
 

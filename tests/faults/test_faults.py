@@ -103,6 +103,7 @@ class Trial:
         return self.fault.verify_healed(self.context, self.injection)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "options"), EVERY_FAULT, ids=str)
 def test_every_fault_takes_effect_and_heals_and_verifies_both(name: str, options: dict[str, Any]) -> None:
     trial = Trial(name, **options)
@@ -123,6 +124,7 @@ def test_every_fault_takes_effect_and_heals_and_verifies_both(name: str, options
     assert trial.cluster.is_healthy(), "healing twice changes nothing"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "options"), EVERY_FAULT, ids=str)
 def test_a_fault_without_effect_is_measured_as_ineffective(name: str, options: dict[str, Any]) -> None:
     trial = Trial(name, **options)
@@ -136,6 +138,7 @@ def test_a_fault_without_effect_is_measured_as_ineffective(name: str, options: d
     assert evidence.detail.startswith("0 of "), evidence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "options"), EVERY_FAULT, ids=str)
 def test_a_fault_that_stays_after_healing_is_not_measured_as_healed(name: str, options: dict[str, Any]) -> None:
     trial = Trial(name, **options)
@@ -150,6 +153,7 @@ def test_a_fault_that_stays_after_healing_is_not_measured_as_healed(name: str, o
     assert evidence.effective is (None if small else False), evidence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "options"), EVERY_FAULT, ids=str)
 def test_the_same_seed_makes_the_same_injection(name: str, options: dict[str, Any]) -> None:
     first, again = Trial(name, seed=5, **options), Trial(name, seed=5, **options)
@@ -186,6 +190,7 @@ def test_a_partly_failed_injection_can_be_healed(name: str) -> None:
 # Overlapping faults
 
 
+@pytest.mark.slow
 def test_links_that_another_fault_affects_are_skipped() -> None:
     trial = Trial("partition", shape="halves")
     trial.inject()
@@ -201,6 +206,7 @@ def test_links_that_another_fault_affects_are_skipped() -> None:
     assert "1 skipped" in healed.detail
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "options", "other", "effective", "healed"),
     [
@@ -288,6 +294,7 @@ def test_overlapping_faults_never_make_the_evidence_wrong(
         assert trial.verify_healed().effective is not True, "the links still refuse connections"
 
 
+@pytest.mark.slow
 def test_links_of_replicas_that_are_not_up_are_skipped() -> None:
     trial = Trial("partition", shape="isolate", target="n1")
     trial.inject()
@@ -301,6 +308,7 @@ def test_links_of_replicas_that_are_not_up_are_skipped() -> None:
     assert "n3" not in probed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LINK_FAULTS)
 def test_without_a_link_to_measure_there_is_no_verdict(name: str) -> None:
     trial = Trial(name)
@@ -314,6 +322,7 @@ def test_without_a_link_to_measure_there_is_no_verdict(name: str) -> None:
     assert trial.verify_healed().effective is None
 
 
+@pytest.mark.slow
 def test_a_ping_is_ignored_if_another_fault_started_and_ended_meanwhile() -> None:
     trial = Trial("partition", shape="halves", replicas=2)
     trial.inject()
@@ -370,6 +379,7 @@ def test_a_pause_is_healed_once_the_replica_runs_again() -> None:
     assert trial.verify_healed().effective is False
 
 
+@pytest.mark.slow
 def test_a_partition_that_cuts_other_links_too_is_ineffective() -> None:
     trial = Trial("partition", shape="halves")
     trial.inject()
@@ -379,6 +389,7 @@ def test_a_partition_that_cuts_other_links_too_is_ineffective() -> None:
     assert evidence.detail == snapshot("8 of 8 cut links let no ping through; 7 of 8 other links still work")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", ["drop", "refuse"])
 def test_dropped_and_refused_connections_are_distinguished(block: str) -> None:
     trial = Trial("partition", block=block)
@@ -410,6 +421,7 @@ def test_jitter_is_chosen_once_for_each_link() -> None:
     assert {condition.streams for condition in conditions} == {"requests"}
 
 
+@pytest.mark.slow
 def test_a_latency_that_is_too_short_is_ineffective() -> None:
     trial = Trial("latency", latency_ms=100, jitter_ms=0)
     injection = trial.inject()
@@ -428,6 +440,7 @@ def test_effects_that_are_too_small_are_not_measured() -> None:
     assert slow.verify() == Evidence(None, sentence)
 
 
+@pytest.mark.slow
 def test_slow_pings_of_a_busy_machine_do_not_count_as_a_failed_healing() -> None:
     for latency_ms, healed in ((50, None), (500, True)):
         trial = Trial("latency", latency_ms=latency_ms, jitter_ms=0)
@@ -440,6 +453,7 @@ def test_slow_pings_of_a_busy_machine_do_not_count_as_a_failed_healing() -> None
     assert trial.verify_healed().effective is False
 
 
+@pytest.mark.slow
 def test_a_ping_far_slower_than_a_short_latency_does_not_count_against_healing() -> None:
     trial = Trial("latency", latency_ms=30, jitter_ms=0)
     trial.inject()
@@ -448,6 +462,7 @@ def test_a_ping_far_slower_than_a_short_latency_does_not_count_against_healing()
         assert trial.verify_healed().effective is None
 
 
+@pytest.mark.slow
 def test_an_unanswered_ping_does_not_make_a_short_latency_ineffective() -> None:
     trial = Trial("latency", latency_ms=30, jitter_ms=0)
     trial.inject()
@@ -455,6 +470,7 @@ def test_an_unanswered_ping_does_not_make_a_short_latency_ineffective() -> None:
     assert trial.verify().effective is None
 
 
+@pytest.mark.slow
 def test_a_long_latency_is_verified_where_it_delays_a_ping_twice() -> None:
     trial = Trial("latency", latency_ms=2000, jitter_ms=0)
     trial.inject()
@@ -462,6 +478,7 @@ def test_a_long_latency_is_verified_where_it_delays_a_ping_twice() -> None:
     assert trial.verify().effective is True
 
 
+@pytest.mark.slow
 def test_only_a_sample_of_many_links_is_pinged() -> None:
     trial = Trial("latency", replicas=9, latency_ms=500, jitter_ms=0)
     trial.inject()
@@ -469,6 +486,7 @@ def test_only_a_sample_of_many_links_is_pinged() -> None:
     assert len(trial.cluster.pings) == MAX_PINGED_LINKS
 
 
+@pytest.mark.slow
 def test_descriptions_are_human_readable() -> None:
     def description_of(name: str, **options: Any) -> str:
         return Trial(name, **options).inject().description
@@ -641,6 +659,7 @@ def test_faults_that_a_cluster_does_not_support_are_rejected_with_an_alternative
     assert kind in problem and snapshot("use `cluster: simulated`, or the fault") in wording(problem)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MESSAGE_FAULTS)
 def test_baseline_packet_faults_do_not_change_the_evidence(name: str) -> None:
     usual = PacketFaults(lost=0.1, duplicated=0.1, late=0.1, late_ms=10)

@@ -34,6 +34,7 @@ def heal(context: FaultContext, fault: Fault, injection: Injection) -> None:
     assert not list(fault.finish_healing(context, injection))
 
 
+@pytest.mark.slow
 def test_replace_wipes_a_member_that_has_left() -> None:
     cluster = cluster_with_spares()
     context = cluster.context()
@@ -63,6 +64,7 @@ def test_a_change_without_effect_is_noticed() -> None:
     assert fault.verify(context, injection).effective is False
 
 
+@pytest.mark.slow
 def test_no_replica_reports_the_membership() -> None:
     cluster = cluster_with_spares()
     fault, injection = inject(context := cluster.context(), "join")

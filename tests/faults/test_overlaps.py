@@ -125,6 +125,7 @@ def simulated_arrivals(faults: Sequence[DirectedFault]) -> dict[Flow, float]:
     return seconds_by_flow
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", first_is_fast(FAULTS))
 def test_both_faults_act_in_the_simulator(kind: str) -> None:
     for faults in pairs_with(kind):
@@ -144,7 +145,7 @@ def check_evidence(context: FaultContext, faults: Sequence[DirectedFault]) -> No
         assert fault.verify_healed(context, injection).effective is not False, faults
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", FAULTS)
 def test_overlapping_faults_are_verified_in_the_simulator(kind: str) -> None:
     for faults in pairs_with(kind):
@@ -219,7 +220,7 @@ def wire() -> Iterator[Any]:
         yield created
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", FAULTS)
 def test_both_faults_act_in_the_packet_forwarder(wire: Any, kind: str) -> None:
     def connect(link: Link) -> tuple[socket.socket, socket.socket]:
@@ -238,7 +239,7 @@ def test_overlapping_faults_are_verified_in_the_packet_forwarder(wire: Any, kind
         check_evidence(FaultContext.for_cluster(cluster_on(wire), follows_data=True), faults)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", PROXY_FAULTS)
 def test_both_faults_act_in_proxies(process: Any, kind: str) -> None:
     ports = {THERE: free_port(), BACK: free_port()}

@@ -84,6 +84,7 @@ def test_minority_third_cuts_off_one_connected_group(count: int, cut_off: int) -
     assert set(injection.targets) in islands(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", SIZES)
 def test_isolated_replicas_reach_no_other_replica(count: int) -> None:
     cluster, injection = inject(count, 3, shape="isolate", target="one")
@@ -94,6 +95,7 @@ def test_isolated_replicas_reach_no_other_replica(count: int) -> None:
     assert injection.targets == names(count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", first_is_fast(range(3, 10)))
 def test_a_bridge_connects_two_halves_that_do_not_reach_each_other(count: int) -> None:
     for seed in range(10):
@@ -121,6 +123,7 @@ def test_in_a_ring_each_replica_reaches_a_different_majority(count: int) -> None
     assert sizes == [majority] * count or (count % 2 and majority % 2 == 0 and sizes[-2:] == [majority, majority + 1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", first_is_fast(range(3, 10)))
 def test_the_links_of_a_ring_match_its_description(count: int) -> None:
     for seed in range(10):
@@ -138,6 +141,7 @@ def test_one_way_cuts_one_direction_only(count: int) -> None:
     assert set(cluster.network.impaired_links()) == {Link(other, "n2") for other in names(count) if other != "n2"}
 
 
+@pytest.mark.slow
 def test_partial_cuts_single_links_and_groups_in_either_direction() -> None:
     cuts = [
         set(map(str, inject(3, seed, shape="partial", target="n1")[0].network.impaired_links())) for seed in range(100)
@@ -147,11 +151,13 @@ def test_partial_cuts_single_links_and_groups_in_either_direction() -> None:
         assert expected in cuts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "target"), [(2, "one"), (3, "all"), (5, "majority")])
 def test_partial_always_cuts_a_link(count: int, target: str) -> None:
     assert all(inject(count, seed, shape="partial", target=target)[0].network.impaired_links() for seed in range(10))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", ["halves", "random-halves", "isolate", "bridge", "ring", "one-way", "partial"])
 def test_clients_reach_all_replicas_by_default(shape: str) -> None:
     cluster, _ = inject(5, 1, shape=shape)
@@ -209,7 +215,7 @@ def test_every_replica_is_on_a_side_or_the_bridge() -> None:
         assert len(links_between([[name] for name in names(count)])) == len(all_links(names(count))) - count
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_halves_splits_the_members() -> None:
     for seed in range(40):
         for shape in ("halves", "random-halves", "ring", "bridge"):

@@ -112,6 +112,7 @@ def test_standbys_that_cannot_be_compared_first_get_the_time_to_catch_up(promota
     assert (cluster.blocked_clients_during_command, cluster.blocks_clients) == (True, False)
 
 
+@pytest.mark.slow
 def test_standbys_that_can_neither_be_compared_nor_catch_up_are_not_promoted() -> None:
     cluster = OperatedCluster(None)
     context = FaultContext.for_cluster(cluster)
@@ -144,6 +145,7 @@ def test_a_single_standby_needs_no_reads() -> None:
     assert promote(cluster).effective
 
 
+@pytest.mark.slow
 def test_nothing_is_promoted_while_a_standby_that_may_be_ahead_is_down() -> None:
     cluster = OperatedCluster([9, 5, 7])
     cluster.kill("n3")
@@ -158,6 +160,7 @@ def test_nothing_is_promoted_before_the_standbys_of_the_last_promotion_have_rejo
         promote(cluster)
 
 
+@pytest.mark.slow
 def test_a_command_without_an_effect_is_no_promotion() -> None:
     evidence = promote(OperatedCluster([9, 7, 7], works=False))
     assert evidence.effective is False
@@ -171,6 +174,7 @@ def test_without_roles_a_new_primary_may_only_be_waiting_for_a_standby() -> None
     assert "n2 acknowledged no write" in (detail := promote(cluster).detail) and "add `leader_role`" in detail
 
 
+@pytest.mark.slow
 def test_a_switchover_needs_a_standby_that_has_caught_up() -> None:
     cluster = OperatedCluster([9, 5, 9])
     assert promote(cluster, after="switchover").effective

@@ -65,6 +65,7 @@ def raw(api: Api, listener: socket.socket) -> Iterator[ProxyLab]:
 class TestClientsAndHealing:
     """Checks the outcome that the client sees, whether the service executed the request, and the state after healing."""
 
+    @pytest.mark.slow
     def test_without_toxics_requests_pass_on_one_connection(self, lab: ProxyLab, upstream: CountingUpstream) -> None:
         client = lab.client()
         assert client.ask() == "ok"
@@ -73,6 +74,7 @@ class TestClientsAndHealing:
         assert client.local_port == port
         assert upstream.executed == 2
 
+    @pytest.mark.slow
     def test_disabling_closes_open_connections_and_refuses_new_connections(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
@@ -87,7 +89,7 @@ class TestClientsAndHealing:
         assert lab.ask() == "ok"
         assert upstream.executed == 2
 
-    @pytest.mark.slow
+    @pytest.mark.long
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
     def test_dropping_data_makes_the_client_wait(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
@@ -119,6 +121,7 @@ class TestClientsAndHealing:
         assert lab.ask() == "ok"
         assert upstream.executed == 2 + 2 * executed
 
+    @pytest.mark.slow
     def test_data_held_at_zero_bandwidth_arrives_even_after_the_client_gave_up(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
@@ -138,7 +141,7 @@ class TestClientsAndHealing:
         upstream.wait_executed(3)  # the first request, the waiting request, and the abandoned request
         assert client.ask() == "ok"
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_a_late_request_is_executed_although_the_client_gave_up(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
@@ -149,6 +152,7 @@ class TestClientsAndHealing:
         assert upstream.executed == 0
         upstream.wait_executed(1)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
     def test_reset_peer_resets_new_connections(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
@@ -159,6 +163,7 @@ class TestClientsAndHealing:
         assert lab.ask() == "ok"
         assert upstream.executed == 1 + executed
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
     def test_reset_peer_resets_older_connections_with_their_next_data(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
@@ -176,6 +181,7 @@ class TestClientsAndHealing:
         finally:
             lab.close()
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("kind", "attributes"),
         [
@@ -205,13 +211,14 @@ class TestClientsAndHealing:
 
 
 class TestEachToxic:
+    @pytest.mark.slow
     def test_latency_delays(self, lab: ProxyLab) -> None:
         lab.add("latency", "downstream", latency=200)
         began = time.monotonic()
         assert lab.ask() == "ok"
         assert time.monotonic() - began >= 0.2
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_latency_with_jitter_delays_by_at_least_the_difference(self, lab: ProxyLab) -> None:
         lab.add("latency", "upstream", latency=150, jitter=50)
         client = lab.client()
@@ -220,6 +227,7 @@ class TestEachToxic:
             assert client.ask() == "ok"
             assert time.monotonic() - began >= 0.099
 
+    @pytest.mark.slow
     def test_latency_delays_but_does_not_limit_the_rate(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("latency", "upstream", latency=300)
         with raw.connect() as client, accept(listener) as service:
@@ -229,6 +237,7 @@ class TestEachToxic:
             assert receive(service, 20_000) == b"".join(bytes([number]) * 1000 for number in range(20))
             assert time.monotonic() - began >= 0.3
 
+    @pytest.mark.slow
     def test_a_timeout_toxic_closes_the_connection_after_its_timeout(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
@@ -236,7 +245,7 @@ class TestEachToxic:
         assert lab.ask() in ("closed", "reset")
         assert upstream.executed == 0
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_bandwidth_limits_the_rate_in_thousands_of_bytes(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("bandwidth", "downstream", rate=100)
         with raw.connect() as client, accept(listener) as service:
@@ -245,6 +254,7 @@ class TestEachToxic:
             assert receive(client, 40_000) == b"x" * 40_000
             assert time.monotonic() - began >= 0.35
 
+    @pytest.mark.slow
     def test_slow_close_delays_the_end_and_nothing_else(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("slow_close", "downstream", delay=300)
         with raw.connect() as client:
@@ -255,6 +265,7 @@ class TestEachToxic:
             assert receive_to_end(client) == b""
             assert time.monotonic() - began >= 0.25
 
+    @pytest.mark.slow
     def test_slicer_splits_data_without_changing_it(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("slicer", "downstream", average_size=100, size_variation=20, delay=20_000)
         with raw.connect() as client, accept(listener) as service:
@@ -264,6 +275,7 @@ class TestEachToxic:
             assert receive(client, len(sent)) == sent
             assert time.monotonic() - began >= 0.15, "nine slices or more, with the delay between them"
 
+    @pytest.mark.slow
     def test_limit_data_closes_after_the_limit(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("limit_data", "downstream", bytes=10)
         with raw.connect() as client, accept(listener) as service:
@@ -271,10 +283,12 @@ class TestEachToxic:
             service.sendall(b"456789abcdef")
             assert receive_to_end(client) == b"0123456789"
 
+    @pytest.mark.slow
     def test_noop_lets_everything_pass(self, lab: ProxyLab) -> None:
         lab.add("noop", "upstream")
         assert lab.ask() == "ok"
 
+    @pytest.mark.slow
     def test_a_toxicity_of_zero_affects_no_connection(self, lab: ProxyLab) -> None:
         lab.add("timeout", "upstream", toxicity=0.0, timeout=0)
         assert lab.ask() == "ok"
@@ -291,6 +305,7 @@ class TestEachToxic:
         assert time.monotonic() - began >= 0.2
         assert lab.show()["toxics"][0]["attributes"] == {"latency": 200, "jitter": 0}
 
+    @pytest.mark.slow
     def test_removing_latency_delivers_delayed_data(self, lab: ProxyLab) -> None:
         toxic = lab.add("latency", "downstream", latency=60_000)
         client = lab.client()
@@ -299,6 +314,7 @@ class TestEachToxic:
         lab.remove(toxic)
         assert waiting.result() == "ok"
 
+    @pytest.mark.slow
     def test_toxics_survive_disabling(self, lab: ProxyLab) -> None:
         lab.add("latency", "downstream", latency=200)
         lab.disable()
@@ -312,6 +328,7 @@ class TestTheApi:
     def test_version(self, api: Api) -> None:
         assert api.do("GET", "/version")["version"].startswith("2.")
 
+    @pytest.mark.slow
     def test_a_proxy_from_creation_to_deletion(self, api: Api) -> None:
         name, listen = f"api{next(numbers)}", f"127.0.0.1:{free_port()}"
         body = {"name": name, "listen": listen, "upstream": "127.0.0.1:9"}
@@ -325,6 +342,7 @@ class TestTheApi:
         assert api.call("GET", f"/proxies/{name}")[0] == 404
         assert api.call("DELETE", f"/proxies/{name}")[0] == 404
 
+    @pytest.mark.slow
     def test_listen_shows_the_real_port(self, api: Api) -> None:
         name = f"api{next(numbers)}"
         listen = api.do("POST", "/proxies", {"name": name, "listen": "127.0.0.1:0", "upstream": "127.0.0.1:9"})[
@@ -336,6 +354,7 @@ class TestTheApi:
         finally:
             api.do("DELETE", f"/proxies/{name}")
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("method", ["POST", "PATCH"])
     def test_an_update_moves_a_proxy(self, lab: ProxyLab, upstream: CountingUpstream, method: str) -> None:
         port = free_port()
@@ -346,6 +365,7 @@ class TestTheApi:
         lab.port = port
         assert lab.ask() == "ok"
 
+    @pytest.mark.slow
     def test_enabling_a_proxy_on_a_used_port_fails_and_leaves_it_disabled(self, lab: ProxyLab) -> None:
         lab.disable()
         with socket.create_server(("127.0.0.1", lab.port)):
@@ -354,6 +374,7 @@ class TestTheApi:
         lab.enable()
         assert lab.ask() == "ok"
 
+    @pytest.mark.slow
     def test_enabling_and_disabling_twice_is_harmless(self, lab: ProxyLab) -> None:
         lab.enable()
         lab.disable()
@@ -361,6 +382,7 @@ class TestTheApi:
         lab.enable()
         assert lab.ask() == "ok"
 
+    @pytest.mark.slow
     def test_a_toxic_from_creation_to_deletion(self, lab: ProxyLab) -> None:
         path = f"/proxies/{lab.name}/toxics"
         toxic = {
@@ -381,12 +403,14 @@ class TestTheApi:
         assert lab.api.call("DELETE", f"{path}/latency_downstream") == (204, None)
         assert lab.api.call("GET", path) == (200, [])
 
+    @pytest.mark.slow
     def test_a_toxic_with_an_explicit_name_and_stream(self, lab: ProxyLab) -> None:
         path = f"/proxies/{lab.name}/toxics"
         lab.api.do("POST", path, {"type": "noop", "name": "nothing", "stream": "upstream"})
         lab.api.do("POST", path, {"type": "noop", "stream": "upstream"})
         assert [toxic["name"] for toxic in lab.api.do("GET", path)] == ["nothing", "noop_upstream"]
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("method", "path", "body", "status"),
         [
@@ -428,6 +452,7 @@ class TestTheApi:
         assert api.call("GET", "/proxies/")[0] == 404
         assert api.call("PUT", "/proxies")[0] == 405
 
+    @pytest.mark.slow
     def test_field_names_are_case_insensitive_and_null_means_the_default(self, lab: ProxyLab) -> None:
         """Toxiproxy.Net sends chunked request bodies."""
         name = f"{lab.name}-net"
@@ -441,10 +466,12 @@ class TestTheApi:
         finally:
             lab.api.do("DELETE", f"/proxies/{name}")
 
+    @pytest.mark.slow
     def test_text_after_the_json_is_ignored(self, lab: ProxyLab) -> None:
         status, response = lab.api.call("POST", f"/proxies/{lab.name}", b' {"enabled": false}; "enabled": true')
         assert (status, response["enabled"]) == (200, False)
 
+    @pytest.mark.slow
     def test_a_body_may_be_chunked(self, lab: ProxyLab) -> None:
         path, chunks = f"/proxies/{lab.name}", [b'{"enabled"', b": ", b"false}"]
         connection = http.client.HTTPConnection(lab.api.host, lab.api.port, timeout=LIMIT_SECONDS)
@@ -463,6 +490,7 @@ class TestTheApi:
             assert first.startswith(b"HTTP/1.1 405 ")
             assert second.startswith(b"HTTP/1.1 200 ")
 
+    @pytest.mark.slow
     def test_browsers_are_not_served(self, api: Api) -> None:
         assert api.call("POST", "/reset", headers={"User-Agent": "Mozilla/5.0"})[0] == 403
 

@@ -5,8 +5,12 @@ from __future__ import annotations
 import asyncio
 import socket
 
+import pytest
+
 from rashomon.faults.proxy import connection
 from rashomon.faults.proxy.table import Proxy
+
+pytestmark = pytest.mark.slow
 
 
 def test_no_socket_of_a_connection_waits_for_acknowledgements() -> None:

@@ -32,6 +32,7 @@ def exchange(process: ProxyProcess, data: bytes) -> bytes:
 
 
 class TestHttp:
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("data", "status"),
         [
@@ -131,6 +132,7 @@ class TestHttp:
             client.sendall(b"[]")
             assert receive(client, 12) == b"HTTP/1.1 201"
 
+    @pytest.mark.slow
     def test_slow_clients_delay_no_other_and_surplus_clients_are_disconnected(self, process: ProxyProcess) -> None:
         with contextlib.ExitStack() as stack:
             slow = [stack.enter_context(connect(process)) for _ in range(MAX_CLIENTS // 2)]
@@ -152,7 +154,7 @@ class TestProcess:
             assert process.stop() == ""
             assert process.process.returncode == 0
 
-    @pytest.mark.slow
+    @pytest.mark.long
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
     def test_the_server_exits_on_a_signal_even_with_open_connections(self, number: signal.Signals) -> None:
         with ProxyProcess() as process, connect(process) as client:
@@ -176,7 +178,7 @@ class TestProcess:
         assert ended.returncode == 3
         assert ended.stderr.count("\n") == 1
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_the_port_is_free_again_at_once(self) -> None:
         port = free_port()
         for _ in range(2):
@@ -190,7 +192,7 @@ class TestProcess:
         with ProxyProcess(config=config) as process:
             assert process.api.do("GET", "/proxies/a")["enabled"] is True
 
-    @pytest.mark.slow
+    @pytest.mark.long
     @pytest.mark.parametrize(("content", "reason"), [(None, "No such file"), ("{}", "must be a list of objects")])
     def test_a_bad_configuration_file_is_reported_and_the_server_starts(
         self, tmp_path: Path, content: str | None, reason: str

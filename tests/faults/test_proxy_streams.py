@@ -79,6 +79,7 @@ class TestEnds:
             assert receive_to_end(service) == b"last words"
             assert receive_to_end(client) == b""
 
+    @pytest.mark.slow
     def test_delayed_data_of_the_other_direction_arrive_before_the_end(
         self, lab: ProxyLab, listener: socket.socket
     ) -> None:
@@ -114,6 +115,7 @@ class TestConnectingToTheUpstream:
                     filler.connect_ex(listener.getsockname())
                 yield listener
 
+    @pytest.mark.slow
     def test_an_upstream_that_does_not_accept_delays_nothing_else(self, api: Api, busy: socket.socket) -> None:
         lab = ProxyLab(api, f"streams{next(numbers)}", address_of(busy))
         try:
@@ -127,7 +129,7 @@ class TestConnectingToTheUpstream:
         finally:
             lab.close()
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_data_received_before_the_upstream_accepts_pass_the_toxics(self, api: Api, busy: socket.socket) -> None:
         lab = ProxyLab(api, f"streams{next(numbers)}", address_of(busy))
         try:
@@ -196,9 +198,11 @@ class TestLimits:
 
 
 class TestBackPressure:
+    @pytest.mark.slow
     def test_a_service_that_does_not_read_blocks_the_client(self, lab: ProxyLab, listener: socket.socket) -> None:
         self.fill_and_drain(lab, listener)
 
+    @pytest.mark.slow
     def test_a_toxic_that_delays_data_blocks_the_client(self, lab: ProxyLab, listener: socket.socket) -> None:
         self.fill_and_drain(lab, listener, lab.add("bandwidth", "upstream", rate=0))
 
@@ -220,7 +224,7 @@ class TestBackPressure:
                 lab.remove(toxic)
             assert hashlib.sha256(receive(service, count)).digest() == sent.digest()
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_the_client_stays_blocked_while_either_buffer_is_full(self, lab: ProxyLab, listener: socket.socket) -> None:
         """Removing the toxic must not resume reading while the service doesn't read."""
         toxic = lab.add("bandwidth", "upstream", rate=0)
@@ -237,7 +241,7 @@ class TestBackPressure:
 
 
 class TestIntegrity:
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_changing_toxics_never_corrupt_large_transfers(self, lab: ProxyLab, listener: socket.socket) -> None:
         seed = random.SystemRandom().randrange(2**32)
         print(f"seed {seed}")
@@ -283,7 +287,7 @@ class TestIntegrity:
         for toxic in lab.api.do("GET", path):
             lab.remove(toxic["name"])
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_the_server_survives_random_changes_while_clients_send(self, api: Api) -> None:
         seed = random.SystemRandom().randrange(2**32)
         print(f"seed {seed}")
@@ -342,13 +346,14 @@ class TestSeed:
                 lab.close()
                 upstream.close()
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_the_seed_determines_which_connections_are_affected(self) -> None:
         first = self.outcomes(7)
         assert set(first) == {"ok", "reset"}
         assert self.outcomes(7) == first
         assert self.outcomes(8) != first
 
+    @pytest.mark.slow
     def test_adding_a_toxic_does_not_change_which_connections_another_affects(
         self, lab: ProxyLab, listener: socket.socket
     ) -> None:
@@ -374,6 +379,7 @@ class TestApply:
     def apply(self, api: Api, *changes: object) -> tuple[int, object]:
         return api.call("POST", "/rashomon/apply", {"changes": changes})
 
+    @pytest.mark.slow
     def test_several_proxies_are_changed_and_returned(self, lab: ProxyLab, api: Api, listener: socket.socket) -> None:
         other = ProxyLab(api, f"streams{next(numbers)}", address_of(listener))
         try:
@@ -391,6 +397,7 @@ class TestApply:
         finally:
             other.close()
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("bad", "status"),
         [
@@ -438,6 +445,7 @@ class TestApply:
             assert client.recv(1) == b""  # the black hole and its connection no longer exist
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("host", first_is_fast(["[::]", "", "0.0.0.0"]))
 def test_a_proxy_on_all_interfaces_is_recognized_by_its_requested_address(
     api: Api, listener: socket.socket, host: str

@@ -105,6 +105,7 @@ def test_new_data_restart_a_timeout() -> None:
     assert effect_of("timeout", timeout=0).deadline == NEVER
 
 
+@pytest.mark.slow
 def test_toxicity_is_the_fraction_of_affected_connections() -> None:
     toxic = parse_toxic({"type": "noop", "toxicity": 0.25})
     affected = sum(TOXIC_TYPES["noop"].effect(toxic, random.Random(seed), 0.0).active for seed in range(2000))

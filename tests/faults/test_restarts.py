@@ -97,6 +97,7 @@ def test_a_rolling_restart_takes_all_replicas_in_turn(cluster, context):
     assert cluster.actions == [f"{step} {name}" for name in roll.injection.targets for step in ("stop", "restart")]
 
 
+@pytest.mark.slow
 def test_a_rolling_restart_waits_for_a_leader_and_a_second_one_waits_for_the_first(cluster, context):
     cluster.roles["n1"] = "candidate"
     first, second = Injected(context, rolling=True), Injected(context, number=2, rolling=True)

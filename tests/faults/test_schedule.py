@@ -62,7 +62,7 @@ def test_injections_are_ordered_numbered_and_within_the_run(
     assert len({injection.seed for injection in planned}) == len(planned)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=40)
 @given(STREAMS, st.lists(st.sampled_from(["reset", "slow"]), min_size=1, max_size=2), st.integers(0, 99), st.data())
 def test_adding_a_stream_does_not_change_the_others(
@@ -118,6 +118,7 @@ def test_injections_end_with_the_run_or_are_left_out_if_too_short() -> None:
     )
 
 
+@pytest.mark.slow
 def test_faults_are_chosen_by_weight() -> None:
     choices = [FaultChoice(fault="kill", weight=3), FaultChoice(fault="pause", weight=1)]
     counts = Counter(

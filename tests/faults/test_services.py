@@ -42,6 +42,7 @@ class Project(FakeCluster):
         return {} if self.states[replica] == "up" else None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "possible"),
     [

@@ -29,6 +29,7 @@ def partition(cluster: FakeCluster, seed: int = 1, **options: Any) -> str:
     return f"{injection.description}: {links}"
 
 
+@pytest.mark.slow
 def test_everything_else_is_on_the_last_side() -> None:
     cluster = FakeCluster(4, leader="n4")
     assert partition(cluster, sides=[["leader", "n2"]]) == snapshot(
@@ -42,6 +43,7 @@ def test_everything_else_is_on_the_last_side() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_group_or_a_service_stands_for_all_its_members() -> None:
     cluster = FakeCluster(3)
     cluster.parts |= {"n1": "east", "n3": "east"}
@@ -54,7 +56,7 @@ def test_a_group_or_a_service_stands_for_all_its_members() -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_roles_choose_among_the_replicas_that_no_side_has_yet() -> None:
     cluster = FakeCluster(5, leader="n1")
     for seed in range(20):
@@ -63,6 +65,7 @@ def test_roles_choose_among_the_replicas_that_no_side_has_yet() -> None:
         assert (first[0], len(first), len(second), last) == ("n1", 2, 2, ["n5"])
 
 
+@pytest.mark.slow
 def test_a_name_takes_precedence_over_a_role() -> None:
     assert partition(FakeCluster(3, leader="n2"), sides=[["leader"], ["n2"]]) == snapshot(
         "sides: n2 | n1 n3, drop (leader is n2, which is already on another side): n1->n2 n2->n1 n2->n3 n3->n2"

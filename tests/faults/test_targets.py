@@ -38,6 +38,7 @@ def pick(target: str, cluster: FakeCluster, seed: int = 0) -> tuple[str, ...]:
     return choose_targets(target, cluster, random.Random(seed)).replicas
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "sizes"),
     [
@@ -71,6 +72,7 @@ def test_random_targets_cover_all_replicas_and_do_not_depend_on_the_cluster(targ
     assert [pick(target, ill, seed) for seed in range(60)] == chosen
 
 
+@pytest.mark.slow
 def test_the_leader_and_its_followers() -> None:
     for role in ("leader", "primary"):
         cluster = FakeCluster(5, leader_role=role, leader="n4")
@@ -80,6 +82,7 @@ def test_the_leader_and_its_followers() -> None:
         assert followers == {("n1",), ("n2",), ("n3",), ("n5",)}
 
 
+@pytest.mark.slow
 def test_every_role_of_a_system_is_a_target(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster, roles = (
         FakeCluster(4, leader_role="primary"),
@@ -95,6 +98,7 @@ def test_every_role_of_a_system_is_a_target(monkeypatch: pytest.MonkeyPatch) -> 
     assert choose_targets("owner", cluster, random.Random(1)).note == snapshot("no owner found, so any replica")
 
 
+@pytest.mark.slow
 def test_a_system_can_define_its_own_name_for_the_leader_role() -> None:
     cluster = FakeCluster(5, leader_role="head", leader="n4")
     cluster.parts = dict.fromkeys(cluster.replicas, "group 1") | dict.fromkeys(("n4", "n5"), "group 2")
@@ -112,6 +116,7 @@ def test_a_system_can_define_its_own_name_for_the_leader_role() -> None:
         assert not names_role(target, cluster.replicas, cluster.parts.values())
 
 
+@pytest.mark.slow
 def test_of_several_leaders_the_highest_term_is_chosen() -> None:
     cluster = FakeCluster(5, leader="n1")
     cluster.roles["n3"] = "leader"
@@ -121,6 +126,7 @@ def test_of_several_leaders_the_highest_term_is_chosen() -> None:
     assert hit.note == snapshot("2 replicas said they were the leader: n1 (term 9.n1), n3 (term 10.n3)")
 
 
+@pytest.mark.slow
 def test_a_random_leader_is_chosen_among_several_without_terms() -> None:
     """A store with a leader for each shard has several leaders."""
     cluster = FakeCluster(5, leader="n1")
@@ -132,6 +138,7 @@ def test_a_random_leader_is_chosen_among_several_without_terms() -> None:
     assert hits == [choose_targets("leader", cluster, random.Random(seed)) for seed in range(60)]
 
 
+@pytest.mark.slow
 def test_unresponsive_replicas_are_not_reported_as_non_leaders() -> None:
     cluster = FakeCluster(3)
     cluster.silent.update(cluster.replicas)
@@ -139,6 +146,7 @@ def test_unresponsive_replicas_are_not_reported_as_non_leaders() -> None:
     assert hit.note == snapshot("no replica reported its role, so any replica")
 
 
+@pytest.mark.slow
 def test_without_a_leader_any_replica_is_chosen_with_a_note() -> None:
     cluster = FakeCluster(5, leader="n2")
     cluster.states["n2"] = "down"
@@ -147,12 +155,14 @@ def test_without_a_leader_any_replica_is_chosen_with_a_note() -> None:
     assert {hit.note for hit in hits} == {"no leader found, so any replica"}
 
 
+@pytest.mark.slow
 def test_a_replica_that_does_not_respond_is_not_chosen_as_follower() -> None:
     cluster = FakeCluster(3, leader="n1")
     cluster.silent.add("n2")
     assert {pick("follower", cluster, seed) for seed in range(20)} == {("n3",)}
 
 
+@pytest.mark.slow
 def test_the_leader_is_not_chosen_when_no_follower_responds() -> None:
     cluster = FakeCluster(3, leader="n1")
     cluster.states.update(n2="down", n3="down")
@@ -203,7 +213,7 @@ def test_messages_about_targets(target: str, where: RunContext, sentence: str) -
     assert target_problem(target, where) == sentence
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_target_keywords_select_members_and_parts_can_be_targeted() -> None:
     cluster = FakeCluster(7)
     cluster.parts |= {"n6": "spare", "n7": "spare"}
@@ -221,6 +231,7 @@ def test_target_keywords_select_members_and_parts_can_be_targeted() -> None:
     assert {name for seed in range(200) for name in pick("minority", cluster, seed)} == {"n1", "n2", "n6"}
 
 
+@pytest.mark.slow
 def test_targeting_a_minority_of_each_part_and_the_leader_of_a_part() -> None:
     cluster = FakeCluster(6)
     cluster.parts = {name: "group 1" if name < "n4" else "group 2" for name in cluster.replicas}
@@ -238,6 +249,7 @@ def test_targeting_a_minority_of_each_part_and_the_leader_of_a_part() -> None:
     assert snapshot("unknown target 'leader of group 3'") in wording(str(target_problem("leader of group 3", run)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["one", "minority", "majority", "leader"])
 def test_a_random_choice_changes_only_if_it_hits_a_stopped_replica(target: str) -> None:
     cluster = FakeCluster(5)
@@ -284,7 +296,7 @@ def second_fault(tmp_path: Path, first: str, second: str, seed: int, is_randomiz
     return result.injections[2]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["kill", "pause", "latency", "clock", "disk-slow", "message-loss"])
 def test_a_fault_passes_over_dead_replicas_except_in_a_search(tmp_path: Path, fault: str) -> None:
     searched = (second_fault(tmp_path, "kill", fault, seed, is_randomized=True) for seed in range(10))

@@ -106,6 +106,7 @@ def lab(request: pytest.FixtureRequest, process: ProxyProcess, upstream: Countin
         yield lab
 
 
+@pytest.mark.slow
 def test_the_network_names_its_server(lab: NetworkLab, process: ProxyProcess) -> None:
     if lab.api.port == process.port:
         assert lab.network.server_name == "Rashomon's embedded proxy (Toxiproxy API 2.12.0)"
@@ -154,6 +155,7 @@ def test_latency_with_slow_heals_while_data_is_queued(
             assert received + receive(receiver, len(data) - 1) == data
 
 
+@pytest.mark.slow
 def test_the_network_implements_its_contract(lab: NetworkLab) -> None:
     network: Network = lab.network
     assert network.conditions() == dict.fromkeys(LINKS, CLEAR)
@@ -210,7 +212,7 @@ def test_the_walk_contains_every_transition_once() -> None:
     assert sorted(map(str, itertools.pairwise(walk))) == sorted(map(str, itertools.permutations(conditions, 2)))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_condition_can_follow_every_other(lab: NetworkLab) -> None:
     conditions = [CLEAR, DROP, Condition(Mode.DROP, "requests"), REFUSE, RESET, LATENCY, SLOW]
     conditions += [Condition(Mode.LATENCY, latency_ms=20), Condition(Mode.SLOW, "responses", 0, 9)]
@@ -238,6 +240,7 @@ def test_a_rate_is_never_zero(lab: NetworkLab) -> None:
     assert [toxic["attributes"] for toxic in toxics] == [{"rate": 1}]
 
 
+@pytest.mark.slow
 def test_changes_by_another_client_are_corrected(lab: NetworkLab) -> None:
     lab.api.do("POST", "/proxies/n1-to-n2/toxics", {"type": "latency", "attributes": {"latency": 60_000}})
     lab.api.do("POST", "/proxies/n2-to-n1", {"enabled": False})
@@ -245,11 +248,13 @@ def test_changes_by_another_client_are_corrected(lab: NetworkLab) -> None:
     lab.expect("ok", "ok", "ok")
 
 
+@pytest.mark.slow
 def test_a_link_without_a_proxy_is_an_error(lab: NetworkLab) -> None:
     with pytest.raises(NetworkError, check=message_contains(snapshot("no proxy for the link n7->n8"))):
         lab.network.apply({Link("n7", "n8"): DROP})
 
 
+@pytest.mark.slow
 def test_a_port_in_use_is_an_error_and_other_links_can_still_be_changed(lab: NetworkLab) -> None:
     lab.network.apply({N1_N2: REFUSE, N2_N1: REFUSE})
     with socket.create_server(("127.0.0.1", lab.ports[N1_N2])):
@@ -261,6 +266,7 @@ def test_a_port_in_use_is_an_error_and_other_links_can_still_be_changed(lab: Net
     assert lab.ask(N1_N2) == "ok"
 
 
+@pytest.mark.slow
 def test_proxies_of_an_earlier_run_are_replaced_and_other_proxies_stay(
     process: ProxyProcess, upstream: CountingUpstream
 ) -> None:
@@ -279,7 +285,7 @@ def test_proxies_of_an_earlier_run_are_replaced_and_other_proxies_stay(
     process.api.do("DELETE", "/proxies/somebody-else")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [ToxiproxyNetwork, UnbatchedNetwork])
 def test_networks_on_different_servers_are_independent(
     kind: Callable[..., ToxiproxyNetwork], upstream: CountingUpstream
@@ -362,7 +368,7 @@ class TestWatchdog:
         assert lab.network.conditions() == {N1_N2: DROP, N2_N1: REFUSE, C_N1: CLEAR}
         assert "\n" not in (lab.network.tainted or "")
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_a_server_that_ended_is_restarted_with_all_conditions(
         self, lab: NetworkLab, server: RestartableServer
     ) -> None:
@@ -372,14 +378,14 @@ class TestWatchdog:
         # The connection is reset if the watchdog had a request in flight.
         assert matches(snapshot("connection (refused|reset by peer)"), lab.network.tainted or "")
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_lost_proxies_are_created_again_without_a_restart(self, lab: NetworkLab, server: RestartableServer) -> None:
         for link in LINKS:
             lab.api.do("DELETE", f"/proxies/{link.source}-to-{link.target}")
         self.assert_as_before(lab, server)
         assert server.restarts == 0
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_a_change_does_not_wait_for_the_watchdog(self, lab: NetworkLab, server: RestartableServer) -> None:
         server.kill()
         lab.network.apply({C_N1: DROP})
@@ -391,7 +397,7 @@ class TestWatchdog:
     def impatient(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("rashomon.faults.toxiproxy.PROBE_SECONDS", 0.5)
 
-    @pytest.mark.slow
+    @pytest.mark.long
     @pytest.mark.usefixtures("impatient")
     def test_a_server_that_hangs_is_restarted(self, lab: NetworkLab, server: RestartableServer) -> None:
         server.kill(signal.SIGSTOP)
@@ -399,6 +405,7 @@ class TestWatchdog:
         assert server.restarts == 1
         assert snapshot("did not respond") in wording(lab.network.tainted or "")
 
+    @pytest.mark.slow
     def test_without_a_way_to_restart_a_change_fails_with_one_sentence(
         self, server: RestartableServer, places: dict[Link, ProxyAddress]
     ) -> None:
@@ -413,6 +420,7 @@ class TestWatchdog:
         assert network.tainted
         network.close()
 
+    @pytest.mark.slow
     def test_a_failed_restart_is_reported_in_one_sentence(
         self, server: RestartableServer, places: dict[Link, ProxyAddress]
     ) -> None:
@@ -459,6 +467,7 @@ class TestOtherServers:
                 server.shutdown()
                 thread.join()
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("status", "body", "sentence"),
         first_is_fast(

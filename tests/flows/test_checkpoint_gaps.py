@@ -60,6 +60,7 @@ def test_a_request_that_creates_a_table_is_a_problem_unless_it_is_skipped(tmp_pa
     assert problems_of(tmp_path, journal, skip=["POST /loans"]) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "table", "writes", "is_problem"),
     [

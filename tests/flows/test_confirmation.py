@@ -13,6 +13,8 @@ from rashomon.flows.checkers.serial import SerialModel
 from tests.support.flow_histories import PAY, response
 from tests.support.tiers import first_is_fast
 
+pytestmark = pytest.mark.slow
+
 
 class Runner:
     """Runs trials of one second each. `is_odd(number, schedule)` says which of them leave an unusual state."""

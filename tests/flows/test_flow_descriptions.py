@@ -12,6 +12,8 @@ from rashomon.search.real.resume import new_state
 from rashomon.search.real.search import Search
 from tests.support.search_runs import subjects_of
 
+pytestmark = pytest.mark.slow
+
 FLOW = {
     "setup": [{"request": "POST /coupons", "body": {"code": "{unique}"}, "save": {"coupon": "id"}}],
     "actions": {"redeem": {"request": "POST /coupons/{coupon}"}},
@@ -43,7 +45,7 @@ def test_flows_cannot_be_driven_step_by_step(tmp_path):
         rashomon.cluster(describe(tmp_path))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_runs_the_flows_before_the_faults(tmp_path):
     subjects = subjects_of(describe(tmp_path, operations=RECORDS))
     assert [trial.purpose for trial in Search(subjects, new_state(subjects, 1)).targeted_trials()] == [

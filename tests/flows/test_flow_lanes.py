@@ -199,6 +199,7 @@ def test_trials_are_short_operations():
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [{"value": 5}, {"result": {"responses": "x"}}, {"key": "other"}])
 def test_a_damaged_trial_still_gives_a_report(damage):
     run = Run()

@@ -108,6 +108,7 @@ def causes_of(outcomes, serial_trials, **plan):
     return find_causes(model)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrong", "tried", "needed"), first_is_fast([(7, 7, 6), (3, 3, 17), (2, 2, 44), (10, 100, 95)])
 )

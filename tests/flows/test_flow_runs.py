@@ -48,11 +48,13 @@ def search_of(campaign, state=None):
     return Search(subjects, state or new_state(subjects, 1))
 
 
+@pytest.mark.slow
 def test_other_machines_are_rejected_because_flows_cannot_use_them(campaign):
     result = CliRunner().invoke(explore_command, [str(campaign), "--dry-run", "--executor", "dask:unused"])
     assert "only flows" in str(result.exception)
 
 
+@pytest.mark.slow
 def test_messages_are_also_lost_with_one_replica(campaign):
     (subject,) = subjects_of(campaign)
     assert [name for item in step_faults(subject, {"flow": "bills"}) for name in item] == [
@@ -62,6 +64,7 @@ def test_messages_are_also_lost_with_one_replica(campaign):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("has_anomaly", "verdict"), [(False, "valid"), (True, "unknown")])
 def test_a_run_that_lacked_time_is_continued_after_the_others(campaign, has_anomaly, verdict):
     search = search_of(campaign)
@@ -75,6 +78,7 @@ def test_a_run_that_lacked_time_is_continued_after_the_others(campaign, has_anom
     assert (search.next_trial(), search.outcome().verdict) == (None, verdict)
 
 
+@pytest.mark.slow
 def test_a_resumed_search_runs_its_earlier_flows_last_and_keeps_the_numbers_of_findings(campaign):
     found = [FlowViolation("wrong state", "Race.", {"pair": ["pay", "pay"], "hold": ""})]
     search = search_of(campaign)
@@ -108,6 +112,7 @@ def test_the_search_neither_repeats_nor_reduces_the_finding_of_a_flow(campaign, 
     assert read_state((tmp_path / STATE).read_bytes()) == search.state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", [2, 3])
 def test_a_search_of_an_earlier_format_resumes_with_its_finding_and_its_progress(campaign, tmp_path, format):
     search = search_with_race(campaign)
@@ -129,7 +134,6 @@ def test_a_search_of_an_earlier_format_resumes_with_its_finding_and_its_progress
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_earlier_runs_alone_never_pass_an_invocation(campaign, monkeypatch):
     outcomes = iter([VALID, RunOutcome("failed", "no cluster", "run")])
     monkeypatch.setattr(runner, "observe_files", lambda *arguments: None)
@@ -142,6 +146,7 @@ def test_a_case_without_runs_does_not_pass_even_if_it_expects_unknown():
     assert conclude([Tally("case", Expectation("unknown"))]).exit_code == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("paid", "verdict"), [(2, "valid"), (1, "unknown")])
 def test_an_unfinished_recording_is_continued_and_keeps_an_unconfirmed_anomaly(campaign, paid, verdict):
     search = search_of(campaign)

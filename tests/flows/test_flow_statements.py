@@ -11,6 +11,8 @@ from rashomon.flows.flow_statements import StatementAbbreviator
 from tests.flows.checkers.test_flows import Run
 from tests.flows.test_flow_lanes import MARKUP, message, page_of, text_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("columns", [1, 100])
 def test_a_statement_is_stored_once_and_shown_whole_as_text(columns):

@@ -20,6 +20,7 @@ def rows_after(*pairs, setup=0):
     return net_change(changes, set(map(str, range(setup))), TrialPeriod(NOW + 0.4, NOW + 0.6)).get("items", {})
 
 
+@pytest.mark.slow
 def test_random_changes_in_any_order_add_up_to_the_difference_of_the_tables():
     for seed in range(300):
         generator = random.Random(seed)

@@ -82,7 +82,7 @@ def test_a_refused_user_competes_with_the_earlier_user():
     assert replay.pairs() == [("buy with buy #2", True)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_number_of_pairs_is_linear_and_the_others_are_counted():
     replay = Replay()
     for number in range(300):

@@ -69,7 +69,7 @@ print(rashomon.__file__, *sys.modules)
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_described_store_runs_without_the_optional_parts(tmp_path: Path) -> None:
     package = ROOT / "rashomon"
     shutil.copytree(

@@ -45,7 +45,7 @@ def result(tmp_path_factory: pytest.TempPathFactory) -> RunResult:
     return run(case, tmp_path_factory.mktemp("run"), NoProgress(), threading.Event())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_result_has_its_verdict_findings_and_report(result: RunResult) -> None:
     assert (result.verdict, result.as_expected, str(result.expectation)) == ("violation", False, "valid")
     assert len(result.findings) == result.findings_total == 2
@@ -60,6 +60,7 @@ def test_a_run_counts_each_success_under_a_role_and_shows_the_table(result: RunR
     assert '<table class="counts">' in result.report.read_text("utf-8")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("system", "verdict"), first_is_fast([("raft", "unknown"), ("other", "valid")]))
 def test_a_run_with_a_client_that_failed_its_check_is_not_valid(tmp_path: Path, system: str, verdict: str) -> None:
     cases = parse_campaign({**yaml.safe_load(CAMPAIGN), "checks": {}, "minimum_operations": 1}, Path("campaign.yaml"))
@@ -78,6 +79,7 @@ def test_the_stored_keys_keep_their_order(result: RunResult) -> None:
     assert read_results(result.directory, []).as_json() == stored
 
 
+@pytest.mark.slow
 def test_parsing_restores_every_stored_field(result: RunResult) -> None:
     texts = [
         "IndexError (mistake in client.py:14): too far",

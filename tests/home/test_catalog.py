@@ -56,6 +56,7 @@ def test_an_exploration_and_a_selftest_are_listed_with_their_saved_runs(tmp_path
     assert saved and overview.explorations_by_run == dict.fromkeys(saved, selftest)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expect", ["valid", "violation"])
 def test_a_search_on_real_replicas(stored, expect):
     folder = f"elsewhere/nightly/{stored.run('lost write').name}"
@@ -75,6 +76,7 @@ def test_a_search_on_real_replicas(stored, expect):
     assert search.as_expected == saved.as_expected == (expect == "violation")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["results.json", "explore.json", "explore-real.json", "selftest.json"])
 @pytest.mark.parametrize("content", [b"", b'{"verdict": "val', b"[]", b"\xff\xfe", b"[" * 100_000], ids=range(5))
 def test_a_damaged_file_gets_a_sentence(stored, file, content):
@@ -86,6 +88,7 @@ def test_a_damaged_file_gets_a_sentence(stored, file, content):
     assert damaged.headline.startswith(f"{file} is damaged")
 
 
+@pytest.mark.slow
 def test_links_and_pipes_are_not_read(stored, tmp_path):
     (stored.run() / "run.yaml").symlink_to(tmp_path)
     os.mkfifo(stored.run() / "history.jsonl")
@@ -115,6 +118,7 @@ def test_a_run_is_running_until_its_process_dies(stored):
     assert [entry.status for entry in results.refresh(None).entries] == ["incomplete"]
 
 
+@pytest.mark.slow
 def test_a_run_without_a_lock_is_running_while_its_files_change(tmp_path):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / "history.jsonl").touch()
@@ -123,6 +127,7 @@ def test_a_run_without_a_lock_is_running_while_its_files_change(tmp_path):
     assert entries(tmp_path)[0].status == "incomplete"
 
 
+@pytest.mark.slow
 def test_only_changed_directories_are_read_again(stored, reads):
     _, truncated, deleted = stored.run(), stored.run(), stored.run()
     before = entries(stored.root)
@@ -133,6 +138,7 @@ def test_only_changed_directories_are_read_again(stored, reads):
     assert len(reads) == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", ["", "{", "[]", '{"format": 1, "entries": [{"signature": 1}]}', None])
 def test_a_damaged_or_unwritable_cache_changes_nothing(stored, content):
     stored.run("lost write")
@@ -142,6 +148,7 @@ def test_a_damaged_or_unwritable_cache_changes_nothing(stored, content):
     assert entries(stored.root) == before
 
 
+@pytest.mark.slow
 def test_the_cache_of_copied_results_is_ignored(stored, tmp_path):
     stored.run("lost write")
     entries(stored.root)

@@ -19,6 +19,7 @@ def marks(stored):
     ]
 
 
+@pytest.mark.slow
 def test_a_finding_is_new_then_known_then_gone_and_can_return(stored):
     stored.run("lost write")
     stored.run("lost write", "stale read")
@@ -40,6 +41,7 @@ def test_a_finding_is_new_then_known_then_gone_and_can_return(stored):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "later",
     [
@@ -61,6 +63,7 @@ def test_a_run_that_proves_nothing_does_not_clear_a_finding(stored, later):
     assert marks(stored) == [["new lost write"], []]
 
 
+@pytest.mark.slow
 def test_every_seed_that_showed_a_finding_has_to_be_valid(stored):
     stored.run("lost write", seed=1)
     stored.run("lost write", seed=2)
@@ -69,6 +72,7 @@ def test_every_seed_that_showed_a_finding_has_to_be_valid(stored):
     assert marks(stored) == [["new lost write"], ["known lost write"], [], ["gone lost write"]]
 
 
+@pytest.mark.slow
 def test_shrinking_neither_makes_a_finding_known_nor_keeps_it_open(stored):
     stored.run("lost write")
     stored.run("lost write", case="raft, register, kill, seed 1 shrunk")
@@ -94,6 +98,7 @@ def colors(stored):
     return {overview(stored).campaigns["nightly"].color, page.partition('<header class="top ')[2].partition('"')[0]}
 
 
+@pytest.mark.slow
 def test_a_campaign_is_green_when_the_latest_run_of_every_case_is_as_expected(stored):
     stored.run("lost write", seed=1)
     stored.run(seed=2)
@@ -108,6 +113,7 @@ def test_a_campaign_is_green_when_the_latest_run_of_every_case_is_as_expected(st
     assert "</span> failed</span>" in (stored.root / "nightly/index.html").read_text()
 
 
+@pytest.mark.slow
 def test_seeds_that_until_violation_passed_over_do_not_count(stored):
     def attempt(*anomalies, seed):
         directory = stored.run(*anomalies, seed=seed, expect="violation")

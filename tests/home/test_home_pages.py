@@ -38,6 +38,7 @@ def mixed(stored):
     return stored.root
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("url", "expected"),
     [
@@ -64,6 +65,7 @@ def test_filters(mixed, url, expected):
     assert seeds(mixed, url) == expected
 
 
+@pytest.mark.slow
 def test_pages_of_a_long_list(stored):
     for seed in range(51):
         stored.run(seed=seed)
@@ -79,6 +81,7 @@ def test_last_night_is_in_local_time():
     assert clock.short(datetime.combine(noon - timedelta(days=1), time(23, 10)).timestamp()) == "yesterday 23:10"
 
 
+@pytest.mark.slow
 def test_stored_text_stays_text_on_every_page(stored):
     texts = dict.fromkeys(("case", "headline", "cluster", "nemesis", "mismatch"), MARKUP + "\ud800")
     runs = [stored.run(MARKUP, campaign=MARKUP, **texts) for _ in range(2)]
@@ -93,6 +96,7 @@ def test_stored_text_stays_text_on_every_page(stored):
         assert "<img" not in response.text and MARKUP in html.unescape(response.text), url
 
 
+@pytest.mark.slow
 def test_stored_pages_are_sandboxed_and_a_foreign_report_is_replaced(stored):
     run = stored.run("lost write")
     for name in ("report.html", "other.html", "picture.svg", "index.html"):
@@ -103,6 +107,7 @@ def test_stored_pages_are_sandboxed_and_a_foreign_report_is_replaced(stored):
         assert ("theirs()" in response.text) == (name != "report.html")
 
 
+@pytest.mark.slow
 def test_a_served_report_links_back_and_marks_its_findings(stored):
     stored.run("lost write")
     (stored.root / "latest").symlink_to(stored.run("lost write"))
@@ -111,12 +116,14 @@ def test_a_served_report_links_back_and_marks_its_findings(stored):
     assert "known</span> <b>lost write</b>, first seen" in links
 
 
+@pytest.mark.slow
 def test_an_exploration_has_a_page_that_links_to_its_runs(stored):
     run = stored.run("lost write", seed=7)
     page = get(stored.root, f"/nightly/{stored.exploration(1, 7, run).name}/").text
     assert "Explored 7 runs: found lost write" in page and f'href="/nightly/{run.name}/"' in page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["", "pick=nightly&pick=demo", "pick=../a&pick=../b"])
 def test_only_two_listed_runs_can_be_compared(mixed, query):
     response = get(mixed, f"/-/compare?{query}")
@@ -146,6 +153,7 @@ def test_a_taken_port_gets_one_sentence(tmp_path):
     assert "is already in use" in result.output and len(result.output.splitlines()) == 1
 
 
+@pytest.mark.slow
 def test_the_report_of_a_run_that_could_not_be_executed_says_failed(stored):
     run = stored.run(verdict="unknown", error="n2 did not start")
     assert 'class="badge failed large"' in get(stored.root, f"/nightly/{run.name}/").text
@@ -157,6 +165,7 @@ def guarantees(outcome="held", anomaly=None):
     return {"names": [name], "tests": [{"guarantee": name, "faults": "network", "outcome": outcome}], "damage": damage}
 
 
+@pytest.mark.slow
 def test_the_cells_of_a_campaigns_consistency_report_link_to_the_latest_runs(stored):
     stored.run(seed=1, guarantees=guarantees("unknown", "replaced by the next run"))
     held = stored.run(seed=1, guarantees=guarantees())

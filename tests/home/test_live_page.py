@@ -32,6 +32,7 @@ def present(page):
     return " ".join(re.sub(r"<[^>]*>", " ", page.partition('id="now">')[2].partition("</section>")[0]).split())
 
 
+@pytest.mark.slow
 def test_the_page_follows_faults_roles_rates_and_latencies(run, client):
     assert "when the clients have started" in client.get("/nightly/run/").text
     run.work(6)
@@ -50,6 +51,7 @@ def test_the_page_follows_faults_roles_rates_and_latencies(run, client):
     assert present(client.get("/nightly/run/").text).endswith("Active faults none")
 
 
+@pytest.mark.slow
 def test_a_fault_from_before_the_window_is_still_active(run):
     run.kill("inject")
     run.work(100, rate=1)
@@ -58,6 +60,7 @@ def test_a_fault_from_before_the_window_is_still_active(run):
     assert len(view.plots["operations"]["call"]) == 60 and view.plots["from"] == 40_000_000
 
 
+@pytest.mark.slow
 def test_a_refresh_reads_no_more_of_a_long_run_than_of_a_short_run(run, monkeypatch):
     monkeypatch.setattr(live, "_MAX_EVENTS", 100)
     monkeypatch.setattr("rashomon.checking.history.events._MAX_KEPT", 0)
@@ -79,6 +82,7 @@ def test_a_refresh_reads_no_more_of_a_long_run_than_of_a_short_run(run, monkeypa
     assert len(SavedHistory(run.directory / "history.jsonl")) > 5 * long
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ['{"time": 7000000000, "ty', "not JSON\n", '{"time": "late"}\n', "[]\n"])
 def test_a_partial_or_damaged_line_does_not_fail_the_page(run, client, line):
     run.work(2)

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from rashomon.home.server import make_app
 
 
+@pytest.mark.slow
 def test_reports_listings_and_files(tmp_path: Path) -> None:
     run = tmp_path / "quickstart" / "one"
     run.mkdir(parents=True)
@@ -22,6 +25,7 @@ def test_reports_listings_and_files(tmp_path: Path) -> None:
     assert client.get("/quickstart/two/").status_code == 404
 
 
+@pytest.mark.slow
 def test_names_are_escaped_and_nothing_outside_is_shown(tmp_path: Path) -> None:
     inside = tmp_path / "results"
     (inside / "<b>bold").mkdir(parents=True)
@@ -34,6 +38,7 @@ def test_names_are_escaped_and_nothing_outside_is_shown(tmp_path: Path) -> None:
         assert client.get(way).status_code == 404
 
 
+@pytest.mark.slow
 def test_a_web_page_can_not_read_reports(tmp_path: Path) -> None:
     """Its name may lead to this machine: the browser then takes this server for that of the page."""
     client = make_app(tmp_path).test_client()

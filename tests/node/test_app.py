@@ -66,12 +66,14 @@ def running(apps: ReplicaApps) -> ReplicaApps:
 # Operations
 
 
+@pytest.mark.slow
 def test_operations_are_executed(running: ReplicaApps) -> None:
     assert running.op("write", value=[1, {"a": None}]).get_json() == {"type": "ok", "result": None}
     response = running.op("read", value=None)
     assert (response.status_code, response.get_json()) == (200, {"type": "ok", "result": [1, {"a": None}]})
 
 
+@pytest.mark.slow
 def test_a_response_identifies_its_request(running: ReplicaApps) -> None:
     assert running.op("write", id=7).get_json() == {"id": 7, "type": "ok", "result": None}
     rejection = running.op("write", id=8, run="r0").get_json()
@@ -91,16 +93,19 @@ def test_a_replica_that_is_not_provisioned_fails_definitely(apps: ReplicaApps) -
     assert assert_fails_definitely(apps.op()) == (503, snapshot("n1 is not provisioned"))
 
 
+@pytest.mark.slow
 def test_an_operation_of_another_run_never_reaches_the_protocol(running: ReplicaApps) -> None:
     assert assert_fails_definitely(running.op(run="r0"))[0] == 409
     assert running.op("read", value=None).get_json() == {"type": "ok", "result": None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("f", ["increment", ""])
 def test_an_operation_that_the_machine_does_not_know_is_rejected(running: ReplicaApps, f: str) -> None:
     assert assert_fails_definitely(running.op(f))[0] == 400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -122,6 +127,7 @@ def test_a_malformed_operation_is_rejected(running: ReplicaApps, changes: dict[s
     assert running.crashes == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "body",
     [b"", b"{", b"[]", b"\xff", b'{"timeout_seconds":NaN}', b'{"x":1e999}', b"[" * 100_000],
@@ -131,6 +137,7 @@ def test_a_body_that_is_no_json_object_is_rejected(running: ReplicaApps, body: b
     assert running.public.post("/messages", data=body, headers=TOKEN).status_code == 400
 
 
+@pytest.mark.slow
 def test_a_value_that_is_nested_too_deeply_is_rejected_early(running: ReplicaApps) -> None:
     value: Any = 1
     for _ in range(NESTING_LIMIT):
@@ -141,12 +148,14 @@ def test_a_value_that_is_nested_too_deeply_is_rejected_early(running: ReplicaApp
     assert running.crashes == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["\ud800", "größer ✓", "\0", 10**400, -0.0, ""])
 def test_any_json_value_round_trips(running: ReplicaApps, value: Any) -> None:
     assert running.op("write", value=value).status_code == 200
     assert running.op("read", value=None).get_json()["result"] == value
 
 
+@pytest.mark.slow
 def test_an_overloaded_replica_fails_definitely(running: ReplicaApps, monkeypatch: pytest.MonkeyPatch) -> None:
     assert running.replica.running
 
@@ -157,6 +166,7 @@ def test_an_overloaded_replica_fails_definitely(running: ReplicaApps, monkeypatc
     assert assert_fails_definitely(running.op()) == (503, snapshot("n1 is too busy: 224 requests are open already"))
 
 
+@pytest.mark.slow
 def test_a_missing_response_is_info(apps: ReplicaApps) -> None:
     apps.provision(protocol="tests.support.replica_protocols:NeverReplies")
     response = apps.op(timeout_seconds=0.05)
@@ -166,6 +176,7 @@ def test_a_missing_response_is_info(apps: ReplicaApps) -> None:
 # Web pages
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "headers",
     [
@@ -191,6 +202,7 @@ def test_web_pages_are_rejected_on_both_ports(running: ReplicaApps, headers: dic
     assert running.shutdowns == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1:8000", "[::1]:8000", "toxiproxy:21012", "n1"])
 def test_programs_on_this_machine_and_in_other_containers_are_served(running: ReplicaApps, host: str) -> None:
     assert running.public.get("/ping", headers={"Host": host}).status_code == 204
@@ -204,6 +216,7 @@ def messages(apps: ReplicaApps, headers: dict[str, str] = TOKEN, **changes: Any)
     return apps.public.post("/messages", json=body | changes, headers=headers)
 
 
+@pytest.mark.slow
 def test_messages_reach_the_protocol(apps: ReplicaApps) -> None:
     assert apps.provision(**THREE).status_code == 204
     response = messages(apps)
@@ -211,6 +224,7 @@ def test_messages_reach_the_protocol(apps: ReplicaApps) -> None:
     wait_for(lambda: apps.op("read", value=None).get_json()["result"] == 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [{}, {TOKEN_HEADER: "secreT"}])
 def test_messages_from_unknown_senders_are_rejected(apps: ReplicaApps, headers: dict[str, str]) -> None:
     """A protocol trusts the messages of its peers. An unknown sender could make a handler raise, which ends the replica."""
@@ -220,6 +234,7 @@ def test_messages_from_unknown_senders_are_rejected(apps: ReplicaApps, headers: 
     assert apps.crashes == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "status"),
     [
@@ -257,6 +272,7 @@ def test_messages_to_an_unprovisioned_or_full_replica_are_lost(
 # Status and ping
 
 
+@pytest.mark.slow
 def test_status_before_provisioning_is_all_null(apps: ReplicaApps) -> None:
     for client in (apps.public, apps.control):
         status = client.get("/status").get_json()
@@ -264,6 +280,7 @@ def test_status_before_provisioning_is_all_null(apps: ReplicaApps) -> None:
         assert {name: value for name, value in status.items() if value is not None}.keys() == {"id", "host"}
 
 
+@pytest.mark.slow
 def test_status_describes_the_protocol_and_the_host(apps: ReplicaApps) -> None:
     apps.provision(**THREE)
     apps.op()
@@ -287,6 +304,7 @@ def test_status_describes_the_protocol_and_the_host(apps: ReplicaApps) -> None:
     }
 
 
+@pytest.mark.slow
 def test_ping_responds_on_both_ports(apps: ReplicaApps) -> None:
     assert [client.get("/ping").status_code for client in (apps.public, apps.control)] == [204, 204]
 
@@ -294,6 +312,7 @@ def test_ping_responds_on_both_ports(apps: ReplicaApps) -> None:
 # Control
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [{}, {TOKEN_HEADER: ""}, {TOKEN_HEADER: "secreT"}, {TOKEN_HEADER: "größer"}])
 @pytest.mark.parametrize("path", ["provision", "clock", "ping", "shutdown", "nothing"])
 def test_control_requests_without_the_token_are_rejected(apps: ReplicaApps, headers: Any, path: str) -> None:
@@ -302,10 +321,12 @@ def test_control_requests_without_the_token_are_rejected(apps: ReplicaApps, head
     assert apps.shutdowns == [] and apps.replica.running is None
 
 
+@pytest.mark.slow
 def test_the_public_port_has_no_control_routes(apps: ReplicaApps) -> None:
     assert apps.public.post("/control/shutdown", headers=TOKEN).status_code == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
@@ -332,6 +353,7 @@ def test_an_invalid_provision_changes_nothing(running: ReplicaApps, changes: dic
     assert running.op("read", value=None).get_json()["result"] == 7
 
 
+@pytest.mark.slow
 def test_members_are_changed_through_the_control_port(apps: ReplicaApps) -> None:
     def change(**body: Any) -> Any:
         whole = {"f": "join", "replica": "n2", "timeout_seconds": 20, **body}
@@ -354,6 +376,7 @@ def test_members_are_changed_through_the_control_port(apps: ReplicaApps) -> None
     assert "members of" in change(replica="n1").get_json()["error"]
 
 
+@pytest.mark.slow
 def test_provisioning_wipes_the_previous_state(running: ReplicaApps) -> None:
     running.op(value=7)
     running.control.post("/control/clock", json={"offset_seconds": 9, "rate": 2}, headers=TOKEN)
@@ -364,6 +387,7 @@ def test_provisioning_wipes_the_previous_state(running: ReplicaApps) -> None:
     assert host["journal_records"] == 0 and host["clock"] == {"offset_seconds": 0, "rate": 1}
 
 
+@pytest.mark.slow
 def test_a_restarted_replica_recovers_its_state(running: ReplicaApps) -> None:
     running.op(value=7)
     chances = [running.public.get("/status").get_json()["details"]["chance"]]
@@ -382,6 +406,7 @@ def test_a_replica_that_was_never_provisioned_restarts_empty(apps: ReplicaApps) 
     assert apps.replica.running is None
 
 
+@pytest.mark.slow
 def test_a_kill_in_the_middle_of_wiping_leaves_a_replica_without_a_provision(
     running: ReplicaApps, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -396,6 +421,7 @@ def test_a_kill_in_the_middle_of_wiping_leaves_a_replica_without_a_provision(
     assert again.replica.running is None
 
 
+@pytest.mark.slow
 def test_a_lost_journal_and_an_unreadable_provision_are_rejected(running: ReplicaApps) -> None:
     running.op(value=7)
     running.replica.stop()
@@ -407,6 +433,7 @@ def test_a_lost_journal_and_an_unreadable_provision_are_rejected(running: Replic
         ReplicaApps(running.directory).replica.resume()
 
 
+@pytest.mark.slow
 def test_a_torn_journal_tail_is_logged(running: ReplicaApps, caplog: pytest.LogCaptureFixture) -> None:
     running.op(value=7)
     running.replica.stop()
@@ -426,6 +453,7 @@ def test_the_clock_can_be_skewed(running: ReplicaApps) -> None:
     assert running.public.get("/status").get_json()["host"]["clock"] == {"offset_seconds": 1.5, "rate": 0.5}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [{"rate": 0}, {"rate": -1}, {"offset_seconds": "x"}, {"speed": 1}])
 def test_an_impossible_clock_is_rejected(running: ReplicaApps, body: dict[str, Any]) -> None:
     response = running.control.post("/control/clock", json=body, headers=TOKEN)
@@ -433,6 +461,7 @@ def test_an_impossible_clock_is_rejected(running: ReplicaApps, body: dict[str, A
     assert running.public.get("/status").get_json()["host"]["clock"] == {"offset_seconds": 0, "rate": 1}
 
 
+@pytest.mark.slow
 def test_a_peer_is_pinged_over_the_replicas_own_link(apps: ReplicaApps) -> None:
     apps.provision(**THREE)
     response = apps.control.post("/control/ping", json={"peer": "n2", "timeout_seconds": 1}, headers=TOKEN)
@@ -440,6 +469,7 @@ def test_a_peer_is_pinged_over_the_replicas_own_link(apps: ReplicaApps) -> None:
     assert response.get_json()["outcome"] == "refused" and set(response.get_json()) == {"outcome", "seconds", "detail"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [{"peer": "n7", "timeout_seconds": 1}, {"peer": "n2"}, {"timeout_seconds": 1}])
 def test_a_ping_of_an_unknown_peer_is_rejected(apps: ReplicaApps, body: dict[str, Any]) -> None:
     apps.provision(**THREE)
@@ -447,18 +477,20 @@ def test_a_ping_of_an_unknown_peer_is_rejected(apps: ReplicaApps, body: dict[str
     assert response.status_code == 400 and "error" in response.get_json()
 
 
+@pytest.mark.slow
 def test_shutdown_is_acknowledged_and_forwarded(apps: ReplicaApps) -> None:
     assert apps.control.post("/control/shutdown", headers=TOKEN).status_code == 204
     assert apps.shutdowns == [True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "path", "status"), [("get", "/nothing", 404), ("get", "/op", 405)])
 def test_not_found_errors_are_json(apps: ReplicaApps, method: str, path: str, status: int) -> None:
     response = getattr(apps.public, method)(path)
     assert response.status_code == status and "error" in json.loads(response.data)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_handler_that_raises_ends_the_replica(running: ReplicaApps) -> None:
     response = running.op(key="broken", timeout_seconds=0.5)
     assert response.get_json()["type"] == "info"

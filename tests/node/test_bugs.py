@@ -102,7 +102,7 @@ def test_every_bug_of_these_protocols_is_covered_by_a_test() -> None:
         assert harmful - {bug for name, bug in DETECTED if name == protocol} <= TESTED_SEPARATELY
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bugs", [[], ["handled-twice"]], ids=["correct", "handled twice"])
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup"])
 def test_correct_protocols_cause_no_false_alarm(protocol: str, bugs: list[str]) -> None:
@@ -132,6 +132,7 @@ def stale_read(protocol: type[MultiPaxos]) -> bool:
     return read.outcome is not None and read.outcome.result == "old"
 
 
+@pytest.mark.slow
 def test_a_leader_that_reads_locally_serves_a_stale_read() -> None:
     paxos = with_bugs("multi-paxos", ["leader-reads-locally"])
     assert issubclass(paxos, MultiPaxos) and stale_read(paxos)

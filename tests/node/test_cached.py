@@ -56,6 +56,7 @@ def test_scenarios_have_their_expected_results(name: str) -> None:
     assert (verdict, result.invariant_violations) == ("valid", [])
 
 
+@pytest.mark.slow
 def test_a_deadlock_is_broken(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(logged(play("a deadlock is broken")[1], "n1", "deadlock: ")) == 1
     monkeypatch.setattr(CacheServer, "_break_deadlock", lambda self: False)
@@ -90,6 +91,7 @@ def test_a_transaction_restarts_when_its_copy_is_called_back() -> None:
     assert len(logged(play("a copy is called back")[1], "n2", ": its copy of x was invalidated")) == 1
 
 
+@pytest.mark.slow
 def test_a_new_server_waits_for_the_lease_of_a_silent_cache() -> None:
     _, result = play("the server is replaced")
     (named,), (serves,) = (logged(result, "n2", text) for text in ("becomes the server of term 2", "serves in term 2"))
@@ -113,6 +115,7 @@ def test_a_scenario_fails_without_its_mechanism(name: str, bugs: list[str], opti
     assert play(name, *bugs, **options)[0] != "valid"
 
 
+@pytest.mark.slow
 def test_a_new_server_that_forgets_the_contents_of_caches_leaves_a_stale_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     on_holds = CacheServer._on_holds
     monkeypatch.setattr(
@@ -136,6 +139,7 @@ def test_each_invariant_detects_its_bug(name: str, bug: str, invariant: str) -> 
     assert invariant in [violation.invariant for violation in play(name, bug)[1].invariant_violations]
 
 
+@pytest.mark.slow
 def test_the_invariants_notice_a_version_that_is_committed_twice() -> None:
     violations = play("five states", "versions-by-clock", cache="write-through")[1].invariant_violations
     assert cached_invariants.VERSIONS in [violation.invariant for violation in violations]
@@ -156,6 +160,7 @@ def transact(net: FakeNetwork, replica: str, *steps: list[Any]) -> Outcome:
     return net.call(replica, "c", net.unique(), "transaction", "", list(steps))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "step", "messages"),
     [
@@ -188,6 +193,7 @@ def test_a_transaction_reports_whose_response_it_waited_for() -> None:
     assert transact(net, "n3", ["w", "y", 1]).type == "ok"
 
 
+@pytest.mark.slow
 def test_a_cache_that_can_send_but_not_receive_loses_its_items() -> None:
     net = network()
     transact(net, "n2", ["r", "x", None])
@@ -196,6 +202,7 @@ def test_a_cache_that_can_send_but_not_receive_loses_its_items() -> None:
     assert transact(net, "n2", ["r", "x", None]) == Outcome.fail(snapshot("the cache has no lease"))
 
 
+@pytest.mark.slow
 def test_a_cache_that_has_restarted_gives_back_what_it_owned() -> None:
     net = network(cache="write-back", server="single")
     transact(net, "n2", ["w", "x", 1])
@@ -215,6 +222,7 @@ def test_a_cache_that_has_restarted_does_not_return_to_an_earlier_server() -> No
     )
 
 
+@pytest.mark.slow
 def test_a_cache_that_is_cut_off_keeps_a_limited_number_of_messages() -> None:
     net = network(server="single", answer_seconds=0.01, heartbeat_seconds=0.02, retry_seconds=100)
     net.kill("n1")
@@ -265,7 +273,7 @@ COMBINATIONS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(len(COMBINATIONS)))
 def test_random_faults(seed: int) -> None:
     """Unlike explored runs, these runs include kills in the middle of a sync and replicas with parts."""

@@ -91,6 +91,7 @@ def test_a_local_log_needs_no_message() -> None:
     assert not net.sent
 
 
+@pytest.mark.slow
 def test_an_entry_is_stored_when_one_other_replica_has_it() -> None:
     net = network()
     net.kill("n3")
@@ -126,6 +127,7 @@ def test_a_replica_that_was_down_receives_all_missing_entries() -> None:
     assert result(net, seal(net)) == {"x": [1, 1], "y": [2, 2], "z": [3, 3]}
 
 
+@pytest.mark.slow
 def test_a_local_log_waits_for_its_owner() -> None:
     net = network(LocalLogs)
     result(net, append(net, 1))
@@ -136,6 +138,7 @@ def test_a_local_log_waits_for_its_owner() -> None:
     assert result(net, response) == {"x": [1, 1]}
 
 
+@pytest.mark.slow
 def test_nothing_is_stored_after_a_log_was_sealed() -> None:
     net = network()
     result(net, append(net, 1))
@@ -167,7 +170,7 @@ def test_a_new_incarnation_begins_with_an_empty_log() -> None:
     assert (net["n2"].log.own.life, net["n2"].log.own.changes) == (2, {"y": [1, 2], "z": [2, 3]})
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_journals_stay_short() -> None:
     net = network()
     for version in range(1, 700):
@@ -233,7 +236,7 @@ def is_ok(response: Answer) -> bool:
     return response.outcome is not None and response.outcome.type == "ok"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_random_faults() -> None:
     assert sum(stress(seed) for seed in range(100)) > 1000
     assert sum(stress(seed, LocalLogs) for seed in range(50)) > 500

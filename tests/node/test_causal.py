@@ -48,6 +48,7 @@ def test_the_protocol_is_registered_and_has_no_leader() -> None:
     assert PROTOCOLS["causal"] is Causal and Causal.leader_role is None
 
 
+@pytest.mark.slow
 def test_a_replica_catches_up_when_its_backlog_exceeds_the_buffer(monkeypatch: pytest.MonkeyPatch) -> None:
     """The update that all buffered updates wait for may find the buffer full every time that it is sent."""
     monkeypatch.setattr(causal, "WAITING_LIMIT", 100)
@@ -142,6 +143,7 @@ def test_all_replicas_forward_an_update_when_its_writer_is_down() -> None:
     assert read(net, "n3", "x") == 1
 
 
+@pytest.mark.slow
 def test_a_retried_write_is_executed_once() -> None:
     net = network()
     responses = [net.ask("n1", "c", 1, "write", "x", 1) for _ in range(3)]
@@ -155,6 +157,7 @@ def test_a_retried_write_is_executed_once() -> None:
     assert net.call("n1", "c", 0, "write", "x", 3).type == "info"
 
 
+@pytest.mark.slow
 def test_lost_messages_are_recovered() -> None:
     net = network(5)
     net.packet_faults = PacketFaults(loss=0.3, duplication=0.2, late=0.2)
@@ -228,7 +231,7 @@ def assert_no_violation(seed: int, **changes: Any) -> None:
     assert verdict("causal", spec, simulated) == verdict("convergent", spec, simulated) == "valid"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2))
 def test_causality_holds_under_random_faults(seed: int) -> None:
     assert_no_violation(seed)
@@ -241,7 +244,7 @@ def test_causality_holds_under_many_random_faults(block: int) -> None:
         assert_no_violation(seed, replicas=3 + seed % 3, nemesis=TRIANGLES if seed % 2 else STORM)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_causal_replication_is_not_linearizable() -> None:
     spec, simulated = run(1, nemesis={"name": "none"})
     assert verdict("linearizable", spec, simulated) == "violation"
@@ -256,7 +259,7 @@ FOUND = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bug", FOUND)
 def test_a_bug_is_found(bug: str) -> None:
     for seed in range(FOUND[bug]):
@@ -275,7 +278,7 @@ def test_every_bug_is_covered_by_a_test() -> None:
     assert sorted(FOUND) == sorted(own)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2))
 def test_clients_of_one_key_see_that_replicas_disagree(seed: int) -> None:
     """With 3 replicas and 10 clients, all clients of a key used to contact the same replica, so their reads were

@@ -50,6 +50,7 @@ def test_unobserved_readings_count_toward_monotonicity() -> None:
     assert clock.now() == 110
 
 
+@pytest.mark.slow
 def test_the_clock_never_goes_backward_under_any_setting() -> None:
     seed = random.randrange(10**9)
     print(f"seed {seed}")
@@ -123,6 +124,7 @@ def test_timers_fire_early_on_a_fast_clock_and_late_on_a_slow_clock() -> None:
     assert timers.pop_due() == "t"
 
 
+@pytest.mark.slow
 def test_resetting_timers_uses_no_extra_memory() -> None:
     timers = Timers(SkewableClock(FakeTime()))
     for _ in range(10_000):

@@ -11,6 +11,8 @@ from tests.node.test_partitioned import X, Y, leader_of, network, transact
 from tests.support import ROOT
 from tests.support.tiers import first_is_fast
 
+pytestmark = pytest.mark.slow
+
 PAGE = (ROOT / "docs" / "course" / "transactions.md").read_text("utf-8")
 
 

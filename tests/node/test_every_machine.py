@@ -74,6 +74,7 @@ def test_every_machine_has_a_protocol_and_a_workload() -> None:
     assert {name for name, _ in carried()} == set(PROTOCOLS)
 
 
+@pytest.mark.slow
 def test_the_gallery_campaign_covers_all_combinations() -> None:
     cases = {(case.system.name, case.machine) for case in load_campaign(GALLERY)}
     assert cases == {(name, WORKLOADS[workload].machine) for name, workload in carried()}

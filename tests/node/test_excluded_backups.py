@@ -20,6 +20,8 @@ from rashomon.simulation.shrink.shrink import shrink
 from rashomon.simulation.simulator.run import simulate
 from tests.support.snapshots import wording
 
+pytestmark = pytest.mark.slow
+
 SCENARIOS = """
 cluster: simulated
 systems: [primary-backup, log-shipping]
@@ -108,7 +110,7 @@ def storm(system: str, seed: int) -> dict[str, Any]:
     }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("system", "seeds"), [("primary-backup", (3, 14)), ("log-shipping", (3, 14))])
 def test_nothing_is_lost_if_a_state_transfer_is_delayed_at_random_times(
     system: str, seeds: Iterable[int], tmp_path: Path
@@ -137,7 +139,7 @@ def test_excluding_a_reachable_backup_does_not_disable_the_invariant(tmp_path: P
     assert snapshot("a new primary knows everything that was acknowledged before") in wording("\n".join(found)), found
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_shrinking_adds_no_fault_that_the_protocol_does_not_survive(tmp_path: Path) -> None:
     """A partition could replace the lost messages in a single line, but it creates two primaries even without a bug."""
     name = f"{__name__}:{ExcludesReachableBackups.__name__}"

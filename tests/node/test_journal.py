@@ -53,6 +53,7 @@ def reopened(path: Path) -> list[dict[str, object]]:
     return records
 
 
+@pytest.mark.slow
 def test_synced_records_are_recovered_in_order(path: Path) -> None:
     write_journal(path)
     assert reopened(path) == RECORDS
@@ -80,6 +81,7 @@ def test_an_empty_sync_does_no_io(path: Path) -> None:
     journal.close()
 
 
+@pytest.mark.slow
 def test_a_reopened_journal_continues_where_it_ended(path: Path) -> None:
     write_journal(path, RECORDS[:2])
     journal, _ = Journal.open(path)
@@ -89,6 +91,7 @@ def test_a_reopened_journal_continues_where_it_ended(path: Path) -> None:
     assert reopened(path) == RECORDS
 
 
+@pytest.mark.slow
 def test_a_torn_tail_is_truncated_at_every_byte_of_the_last_record(path: Path) -> None:
     durable, last = torn_write(path)
     for length in range(len(last)):
@@ -102,6 +105,7 @@ def test_a_torn_tail_is_truncated_at_every_byte_of_the_last_record(path: Path) -
         assert reopened(path) == [*RECORDS[:-1], {"after": length}], length
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tail", [b"\0" * 500, b"\xf5\xfa\xce\xfd" * 50, b"garbage"])
 def test_a_tail_that_is_not_a_record_is_truncated(path: Path, tail: bytes) -> None:
     write_journal(path)
@@ -110,6 +114,7 @@ def test_a_tail_that_is_not_a_record_is_truncated(path: Path, tail: bytes) -> No
     assert reopened(path) == RECORDS
 
 
+@pytest.mark.slow
 def test_a_last_record_with_zeros_in_it_is_truncated(path: Path) -> None:
     """After a crash a file may have its new length, but not all of its new data."""
     durable, last = torn_write(path)
@@ -119,6 +124,7 @@ def test_a_last_record_with_zeros_in_it_is_truncated(path: Path) -> None:
         assert reopened(path) in (RECORDS[:-1], RECORDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zeros", first_is_fast([False, True]))
 def test_durable_records_that_are_missing_at_the_end_are_noticed(path: Path, zeros: bool) -> None:
     """A torn write looks similar, but its records were never durable."""
@@ -157,6 +163,7 @@ def test_a_record_that_was_written_but_not_synced_is_synced_when_it_is_read(path
         Journal.open(path)
 
 
+@pytest.mark.slow
 def test_any_changed_byte_of_a_record_is_rejected(path: Path) -> None:
     sizes = write_journal(path)
     whole = path.read_bytes()
@@ -173,6 +180,7 @@ def test_any_changed_byte_of_a_record_is_rejected(path: Path) -> None:
             assert path.read_bytes() == damaged, "a rejected journal is evidence and must not be modified"
 
 
+@pytest.mark.slow
 def test_a_changed_byte_in_a_last_record_that_was_not_durable_loses_only_that_record(path: Path) -> None:
     durable, last = torn_write(path)
     for place in range(len(last)):
@@ -182,6 +190,7 @@ def test_a_changed_byte_in_a_last_record_that_was_not_durable_loses_only_that_re
         assert reopened(path) == RECORDS[:-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("missing", [0, 1])
 def test_a_record_that_is_missing_as_a_whole_is_noticed(path: Path, missing: int) -> None:
     sizes = write_journal(path)
@@ -280,6 +289,7 @@ def test_a_record_that_is_not_json_is_rejected(path: Path, record: dict[str, obj
     journal.close()
 
 
+@pytest.mark.slow
 def test_mutating_a_record_after_appending_it_has_no_effect(path: Path) -> None:
     journal = Journal.create(path)
     record: dict[str, list[int]] = {"list": [1]}
@@ -290,7 +300,7 @@ def test_mutating_a_record_after_appending_it_has_no_effect(path: Path) -> None:
     assert reopened(path) == [{"list": [1]}]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_journal_with_random_damage_is_rejected_or_returns_its_durable_records(path: Path) -> None:
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")

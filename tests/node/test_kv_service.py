@@ -21,6 +21,7 @@ def replica(tmp_path):
     replica.stop()
 
 
+@pytest.mark.slow
 def test_a_value_is_written_and_read(replica):
     replica.provision(Provision(**ALONE))
     client = public_app(replica).test_client()
@@ -36,6 +37,7 @@ def test_a_machine_without_keys_rejects_requests(replica):
     assert response.status_code == 400 and "write" in response.json["error"]
 
 
+@pytest.mark.slow
 def test_without_a_leader_nothing_happens_and_the_response_says_so(replica, monkeypatch):
     monkeypatch.setattr(kv_service, "MAX_REQUEST_SECONDS", 0.3)
     peers = {"n2": "http://127.0.0.1:9", "n3": "http://127.0.0.1:9"}

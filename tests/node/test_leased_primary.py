@@ -97,6 +97,7 @@ def test_a_lease_that_cannot_be_renewed_in_time_is_rejected() -> None:
         LeasedPrimary.Options(lease_seconds=0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
 def test_operations_are_executed_everywhere(replicas: int) -> None:
     net = network(replicas)
@@ -117,6 +118,7 @@ def test_a_read_under_the_lease_sends_no_messages() -> None:
     assert not net.sent["append"]
 
 
+@pytest.mark.slow
 def test_an_isolated_primary_serves_until_its_lease_ends_and_is_not_replaced_earlier() -> None:
     net = network(5)
     old = net.leaders()[0]
@@ -131,6 +133,7 @@ def test_an_isolated_primary_serves_until_its_lease_ends_and_is_not_replaced_ear
     assert read.outcome is None or read.outcome.type == "fail"
 
 
+@pytest.mark.slow
 def test_a_restarted_replica_does_not_vote_until_any_lease_has_expired() -> None:
     net = network(3)
     old = net.leaders()[0]
@@ -167,12 +170,14 @@ def stale_read(protocol: type[Protocol], granter: float, primary: float, *, amne
     return response.outcome.result if response.outcome and response.outcome.type == "ok" else None
 
 
+@pytest.mark.slow
 def test_clock_drift_is_safe_within_the_bound_and_unsafe_beyond_it() -> None:
     assert stale_read(LeasedPrimary, 1.0, 1.0) is None
     assert stale_read(LeasedPrimary, 1.2, 0.8) is None
     assert stale_read(LeasedPrimary, 2.5, 0.8) == "old"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "granter", "primary"),
     [("ignores-drift", 1.2, 0.8), ("new-primary-does-not-wait", 1.0, 1.0), ("serves-after-expiry", 1.0, 1.0)],
@@ -181,6 +186,7 @@ def test_each_lease_rule_is_necessary(bug: str, granter: float, primary: float) 
     assert stale_read(with_bugs("leased-primary", [bug]), granter, primary) == "old"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bugs", [[], ["forgets-grants"]])
 def test_a_replica_that_forgets_its_grants_in_a_restart_must_wait(bugs: list[str]) -> None:
     assert stale_read(with_bugs("leased-primary", bugs), 1.0, 1.0, amnesia=True) == ("old" if bugs else None)
@@ -215,7 +221,7 @@ def test_a_late_message_of_an_earlier_term_undoes_nothing(bugs: list[str]) -> No
 # ---- randomized runs
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_linearizable_under_random_faults_while_clocks_stay_within_the_bound(seed: int) -> None:
     run(seed)
@@ -240,6 +246,7 @@ PLAYED = ["ignores-drift", "forgets-grants", "no-fencing"]
 """Bugs that random faults rarely find, because each needs several well-timed faults. The tests above cover each of them."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "limit"), [*FOUND.items(), *(pytest.param(*rare, marks=pytest.mark.slow) for rare in RARE.items())]
 )

@@ -44,6 +44,7 @@ def settled(sender: Sender, count: int) -> bool:
     return counters["delivered"] + counters["dropped"] == counters["sent"] == count
 
 
+@pytest.mark.slow
 def test_messages_arrive_in_order_over_one_connection() -> None:
     with Peer() as peer, sender_to(peer.address) as sender:
         for value in range(1000):
@@ -57,6 +58,7 @@ def test_messages_arrive_in_order_over_one_connection() -> None:
         assert sender.counters() == {"sent": 1000, "delivered": 1000, "dropped": 0, "queued": 0}
 
 
+@pytest.mark.slow
 def test_the_first_message_does_not_wait_for_a_new_connection() -> None:
     with Peer() as peer, sender_to(peer.address) as sender:
         wait_for(lambda: peer.connections == 1)
@@ -65,6 +67,7 @@ def test_the_first_message_does_not_wait_for_a_new_connection() -> None:
         assert peer.connections == 1
 
 
+@pytest.mark.slow
 def test_batches_are_bounded_in_number_and_size() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.3, max_age_seconds=30) as sender:
         sender.send(number(-1))
@@ -80,7 +83,7 @@ def test_batches_are_bounded_in_number_and_size() -> None:
         assert [len(batch) for batch in peer.batches][-1] < 3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_full_queue_drops_the_oldest_message() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.5, queue_limit=10) as sender:
         sender.send(number(-1))
@@ -97,6 +100,7 @@ def test_a_full_queue_drops_the_oldest_message() -> None:
         assert len(arrived) <= 10 and arrived == list(range(26 - len(arrived), 26))
 
 
+@pytest.mark.slow
 def test_sending_never_waits_for_a_black_hole() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.4) as sender:
         sender.send(number(0))
@@ -114,6 +118,7 @@ def test_sending_never_waits_for_a_black_hole() -> None:
         thread.join()
 
 
+@pytest.mark.slow
 def test_a_black_holed_connection_is_abandoned_and_a_new_connection_detects_healing() -> None:
     """The sender cannot see that a black hole was healed, because the old connection stays dead forever."""
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.2) as sender:
@@ -125,6 +130,7 @@ def test_a_black_holed_connection_is_abandoned_and_a_new_connection_detects_heal
         assert peer.connections == 2
 
 
+@pytest.mark.slow
 def test_old_messages_are_dropped_instead_of_flooding_a_healed_link(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = FakeTime()
     monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=clock))
@@ -140,6 +146,7 @@ def test_old_messages_are_dropped_instead_of_flooding_a_healed_link(monkeypatch:
         assert peer.messages == [{"n": 500}]
 
 
+@pytest.mark.slow
 def test_a_closed_connection_is_replaced_without_losing_anything() -> None:
     with Peer("accept and close") as peer, sender_to(peer.address) as sender:
         for value in range(20):
@@ -150,6 +157,7 @@ def test_a_closed_connection_is_replaced_without_losing_anything() -> None:
         assert peer.connections == 20
 
 
+@pytest.mark.slow
 def test_a_request_on_a_reset_connection_is_lost_and_not_resent() -> None:
     with Peer() as peer, sender_to(peer.address) as sender:
         sender.send(number(1))
@@ -164,6 +172,7 @@ def test_a_request_on_a_reset_connection_is_lost_and_not_resent() -> None:
         assert sender.counters()["dropped"] == 1
 
 
+@pytest.mark.slow
 def test_messages_that_the_peer_rejects_are_dropped_and_the_connection_is_kept() -> None:
     with Peer("refuse") as peer, sender_to(peer.address, backoff_seconds=0.01) as sender:
         for value in range(3):
@@ -173,6 +182,7 @@ def test_messages_that_the_peer_rejects_are_dropped_and_the_connection_is_kept()
         assert peer.connections == 1
 
 
+@pytest.mark.slow
 def test_a_response_may_come_in_pieces() -> None:
     with Peer("byte by byte") as peer, sender_to(peer.address) as sender:
         for value in range(3):
@@ -182,6 +192,7 @@ def test_a_response_may_come_in_pieces() -> None:
         assert peer.connections == 1
 
 
+@pytest.mark.slow
 def test_a_peer_that_does_not_speak_http_is_abandoned() -> None:
     with Peer("not HTTP") as peer, sender_to(peer.address, backoff_seconds=0.01, timeout_seconds=20) as sender:
         sender.send(number(1))
@@ -192,6 +203,7 @@ def test_a_peer_that_does_not_speak_http_is_abandoned() -> None:
         assert peer.connections == 2
 
 
+@pytest.mark.slow
 def test_an_unreachable_peer_is_retried_with_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     attempts: list[int] = []
     really_post = module._Connection.post
@@ -230,6 +242,7 @@ def test_closing_a_sender_does_not_wait_for_a_black_hole() -> None:
         assert not closing.is_alive() and not sender._thread.is_alive()
 
 
+@pytest.mark.slow
 def test_a_ping_distinguishes_kinds_of_failure() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         outcome = ping(f"http://127.0.0.1:{silent.getsockname()[1]}", 0.2)

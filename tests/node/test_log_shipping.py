@@ -55,6 +55,7 @@ def test_the_protocol_is_registered() -> None:
     assert PROTOCOLS["log-shipping"] is LogShipping
 
 
+@pytest.mark.slow
 def test_a_backup_stores_acknowledged_writes_without_executing_them() -> None:
     net = network(**NEVER)
     write(net, "n1", 5)
@@ -65,6 +66,7 @@ def test_a_backup_stores_acknowledged_writes_without_executing_them() -> None:
     assert not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_an_active_backup_executes_its_log_in_the_background() -> None:
     net = network()
     write(net, "n1", 5)
@@ -72,6 +74,7 @@ def test_an_active_backup_executes_its_log_in_the_background() -> None:
     assert len({net[name].status()["digest"] for name in net.replicas}) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{"passive": True}, {"apply_seconds": 1000.0}], ids=["passive", "slow"])
 def test_a_promoted_backup_replays_first(options: dict[str, Any]) -> None:
     net = network(**options)
@@ -85,6 +88,7 @@ def test_a_promoted_backup_replays_first(options: dict[str, Any]) -> None:
     assert not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_without_the_replay_acknowledged_writes_are_lost() -> None:
     net = network(protocol=with_bugs("log-shipping", ["promoted-without-replay"]), passive=True)
     write(net, "n1", 20)
@@ -94,6 +98,7 @@ def test_without_the_replay_acknowledged_writes_are_lost() -> None:
     assert net.invariants.violations
 
 
+@pytest.mark.slow
 def test_a_request_retried_on_the_promoted_backup_is_not_executed_again() -> None:
     net = network(passive=True)
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
@@ -103,6 +108,7 @@ def test_a_request_retried_on_the_promoted_backup_is_not_executed_again() -> Non
     assert net.call("n2", "d", 1, "read").result == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("passive", [False, True])
 def test_the_logs_on_disk_are_enough_after_all_replicas_crash(passive: bool) -> None:
     net = network(passive=passive, **NEVER)
@@ -117,6 +123,7 @@ def test_the_logs_on_disk_are_enough_after_all_replicas_crash(passive: bool) -> 
     assert not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_the_last_of_three_replicas_still_has_all_data() -> None:
     net = network(passive=True)
     write(net, "n1", 10)
@@ -130,6 +137,7 @@ def test_the_last_of_three_replicas_still_has_all_data() -> None:
     assert not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_a_returning_replica_gets_a_state_transfer_and_logs_from_there() -> None:
     net = network(passive=True)
     write(net, "n1", 5)
@@ -145,6 +153,7 @@ def test_a_returning_replica_gets_a_state_transfer_and_logs_from_there() -> None
 # ---- checkpoints
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", first_is_fast([{}, {"passive": True}]), ids=["active", "passive"])
 def test_logs_are_truncated_at_a_checkpoint_without_losing_data(options: dict[str, Any]) -> None:
     net = network(compact_every=20, **options)
@@ -186,7 +195,7 @@ PASSIVE: dict[str, Any] = {"passive": True}
 SLOW: dict[str, Any] = {"apply_seconds": 0.7}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("options", [PASSIVE, SLOW], ids=["passive", "slow"])
 def test_safe_under_crashes(options: dict[str, Any]) -> None:
     assert find_problem(faulty_run_spec("log-shipping", 1, **options)) is None
@@ -218,12 +227,13 @@ def found(bug: str, limit: int, options: dict[str, Any]) -> None:
     pytest.fail(f"{bug} went unnoticed in {limit} runs")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", first_is_fast(FOUND))
 def test_a_bug_is_found(bug: str) -> None:
     found(bug, *FOUND[bug])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bug", FOUND_LATE)
 def test_a_rare_bug_is_found(bug: str) -> None:
     found(bug, *FOUND_LATE[bug])

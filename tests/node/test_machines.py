@@ -194,7 +194,7 @@ def random_operation(name: str, rng: random.Random, number: int) -> tuple[str, A
     return rng.choice(choices[name])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", MACHINES)
 def test_a_machine_and_its_model_give_the_same_results(name: str) -> None:
     """Also checks that `execute` changes nothing, that effects are the same on every replica, and that snapshots are

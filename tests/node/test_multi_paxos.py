@@ -72,7 +72,7 @@ def test_a_follower_fails_definitely_and_names_the_leader() -> None:
     assert net["n3"].status()["leader"] == "n1"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_messages_leave_after_the_disk_write() -> None:
     net = network(5, snapshot_every=1_000)
     checked = 0
@@ -108,6 +108,7 @@ def test_concurrent_requests_share_decrees() -> None:
     assert net.sent["accept"] < 240, "four messages per decree, not per request"
 
 
+@pytest.mark.slow
 def test_several_slots_are_in_flight() -> None:
     net = network(3, window=4)
     net.cut("n2", "n1")
@@ -142,6 +143,7 @@ def test_the_proposer_dies_after_prepare() -> None:
     assert net.call("n1", "c", 2, "read", "x").result == 5
 
 
+@pytest.mark.slow
 def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -> None:
     net = network()
     on_first_message(net, "accepted", lambda source, target, message: net.kill("n1"))
@@ -154,6 +156,7 @@ def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -
     assert net["n2"].clients["c"] == [1, True]
 
 
+@pytest.mark.slow
 def test_a_client_retries_on_the_next_leader_to_learn_the_outcome() -> None:
     net = network()
     isolate(net, "n1")
@@ -189,6 +192,7 @@ def accept_on_one_replica(net: FakeNetwork) -> Answer:
     return response
 
 
+@pytest.mark.slow
 def test_a_decree_accepted_by_one_replica_is_completed_if_the_next_leader_learns_of_it() -> None:
     net = network(3)
     response = accept_on_one_replica(net)
@@ -197,6 +201,7 @@ def test_a_decree_accepted_by_one_replica_is_completed_if_the_next_leader_learns
     assert response.outcome is None, "the write happened, and its client got no response"
 
 
+@pytest.mark.slow
 def test_a_decree_accepted_by_one_replica_is_dropped_if_the_next_leader_does_not_learn_of_it() -> None:
     net = network(5)
     accept_on_one_replica(net)
@@ -210,6 +215,7 @@ def test_a_decree_accepted_by_one_replica_is_dropped_if_the_next_leader_does_not
     assert net["n1"].log[1][0][0] == "d", "the slot that was meant for the first write"
 
 
+@pytest.mark.slow
 def test_a_decree_of_a_dead_leader_and_acceptor_may_return_until_another_is_chosen() -> None:
     net = network(5)
     accept_on_one_replica(net)
@@ -222,6 +228,7 @@ def test_a_decree_of_a_dead_leader_and_acceptor_may_return_until_another_is_chos
     assert value_at(net, "n5") == "first"
 
 
+@pytest.mark.slow
 def test_an_acceptor_dies_after_it_accepted() -> None:
     net = network()
     on_first_message(net, "accepted", lambda source, target, message: net.kill(source))
@@ -233,6 +240,7 @@ def test_an_acceptor_dies_after_it_accepted() -> None:
     assert value_at(net, "n2") == value_at(net, "n3") == 6
 
 
+@pytest.mark.slow
 def test_of_two_proposers_only_the_higher_ballot_proceeds() -> None:
     net = network()
     isolate(net, "n1")
@@ -248,6 +256,7 @@ def test_of_two_proposers_only_the_higher_ballot_proceeds() -> None:
     assert net.call("n1", "d", 2, "read", "x").result == "new"
 
 
+@pytest.mark.slow
 def test_an_old_leader_serves_no_read_from_its_local_state() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", "old")
@@ -266,6 +275,7 @@ def test_an_old_leader_serves_no_read_from_its_local_state() -> None:
     assert net.call("n1", "e", 1, "read", "x").result == "new"
 
 
+@pytest.mark.slow
 def test_a_gap_is_filled_with_a_no_op() -> None:
     net = network(3)
     net.cut("n1", "n2")
@@ -286,6 +296,7 @@ def test_a_gap_is_filled_with_a_no_op() -> None:
     assert net.call("n2", "c", 1, "write", "x", "gone").type == "ok", "the retry is executed"
 
 
+@pytest.mark.slow
 def test_a_restart_does_not_forget_a_promise() -> None:
     net = network()
     net.transmit("n2", "n3", json.dumps({"type": "prepare", "ballot": [50, 2]}))
@@ -303,6 +314,7 @@ def test_a_restart_does_not_forget_a_promise() -> None:
     assert not net["n3"].accepted
 
 
+@pytest.mark.slow
 def test_a_promise_that_was_not_synced_was_never_given() -> None:
     net = network()
     net.kill_in_sync("n3", "before sync")
@@ -315,6 +327,7 @@ def test_a_promise_that_was_not_synced_was_never_given() -> None:
     assert not [message for message in seen if message["type"] == "promise"]
 
 
+@pytest.mark.slow
 def test_the_same_proposal_twice_is_written_once_and_acknowledged_twice() -> None:
     net = network(snapshot_every=100)
     net.cut("n1", "n3")
@@ -332,6 +345,7 @@ def test_the_same_proposal_twice_is_written_once_and_acknowledged_twice() -> Non
 # ---- clients
 
 
+@pytest.mark.slow
 def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
@@ -346,6 +360,7 @@ def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     assert net["n2"].applied == 1
 
 
+@pytest.mark.slow
 def test_duplicates_that_arrive_before_the_decision_share_one_response() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
@@ -353,6 +368,7 @@ def test_duplicates_that_arrive_before_the_decision_share_one_response() -> None
     assert net["n1"].applied == 1
 
 
+@pytest.mark.slow
 def test_a_request_older_than_the_last_request_of_its_client_is_unknown_and_not_executed() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", 1)
@@ -361,6 +377,7 @@ def test_a_request_older_than_the_last_request_of_its_client_is_unknown_and_not_
     assert value_at(net, "n1") == 2
 
 
+@pytest.mark.slow
 def test_a_leader_without_a_majority_resigns_and_then_fails_definitely() -> None:
     net = network(5, answer_seconds=3.0)
     isolate(net, "n1", "n2")
@@ -376,6 +393,7 @@ def test_a_leader_without_a_majority_resigns_and_then_fails_definitely() -> None
     wait_until_equal(net)
 
 
+@pytest.mark.slow
 def test_a_deposed_leader_learns_the_outcome_of_its_proposal() -> None:
     net = network(3)
     net.cut("n2", "n1")
@@ -391,6 +409,7 @@ def test_a_deposed_leader_learns_the_outcome_of_its_proposal() -> None:
 # ---- leadership
 
 
+@pytest.mark.slow
 def test_the_lowest_numbered_replica_takes_the_lead_back_when_it_returns() -> None:
     net = network(5)
     net.kill("n1")
@@ -401,7 +420,7 @@ def test_the_lowest_numbered_replica_takes_the_lead_back_when_it_returns() -> No
     assert net.call("n1", "c", 2, "read", "x").result == 5
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("deaf", [True, False])
 def test_a_leader_that_cannot_receive_or_send_is_replaced_and_causes_no_disruption(deaf: bool) -> None:
     net = network(5)
@@ -414,7 +433,7 @@ def test_a_leader_that_cannot_receive_or_send_is_replaced_and_causes_no_disrupti
     assert net["n2"].ballot[0] == 2, "no replica challenged the leader"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
     net = network(5)
     net.cut("n1", "n2")
@@ -426,6 +445,7 @@ def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
     assert net.call("n2", "z", 1, "write", "x", 1).leader == "n1"
 
 
+@pytest.mark.slow
 def test_a_ring_in_which_each_replica_hears_two_neighbors_has_one_leader() -> None:
     net = network(5)
     names = net.replicas
@@ -438,6 +458,7 @@ def test_a_ring_in_which_each_replica_hears_two_neighbors_has_one_leader() -> No
     assert net.leaders() == ["n1"] and clients.count("ok") > 100
 
 
+@pytest.mark.slow
 def test_after_the_leader_died_requests_are_served_again_within_two_seconds() -> None:
     net = network(5)
     clients = Clients(net, 4)
@@ -457,6 +478,7 @@ def test_after_the_leader_died_requests_are_served_again_within_two_seconds() ->
 # ---- catching up
 
 
+@pytest.mark.slow
 def test_a_replica_that_lags_a_little_is_sent_the_decrees() -> None:
     net = network(3, snapshot_every=100)
     net.kill("n3")
@@ -471,6 +493,7 @@ def test_a_replica_that_lags_a_little_is_sent_the_decrees() -> None:
     assert value_at(net, "n3") == 89, "the state that it received is on its disk"
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_far_behind_is_sent_a_snapshot_with_the_client_table() -> None:
     net = network(3, snapshot_every=10)
     net.kill("n3")
@@ -486,6 +509,7 @@ def test_a_replica_that_is_far_behind_is_sent_a_snapshot_with_the_client_table()
     assert net.call("n3", "c", 100, "cas", "x", [99, 100]).result is True
 
 
+@pytest.mark.slow
 def test_the_journal_and_the_log_are_bounded_and_no_data_is_lost() -> None:
     net = network(3, snapshot_every=10)
     for sequence in range(1, 201):
@@ -502,6 +526,7 @@ def test_the_journal_and_the_log_are_bounded_and_no_data_is_lost() -> None:
     assert net["n2"].status()["digest"] == digest
 
 
+@pytest.mark.slow
 def test_an_acceptor_rejects_slots_far_beyond_its_log() -> None:
     net = network(3, window=2)
     entries = [[slot, []] for slot in range(1, 40)]
@@ -616,7 +641,7 @@ class SnapshotsWithoutTheUndecided(MultiPaxos):
         self.snapshot_slot = self.applied
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("protocol", "limit"),
     [

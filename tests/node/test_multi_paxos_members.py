@@ -33,6 +33,7 @@ def call(net, sequence, f, value=None):
     raise AssertionError(outcome)
 
 
+@pytest.mark.slow
 def test_a_new_member_counts_once_it_has_joined():
     net = network({"server": 3, "spare": 2})
     call(net, 1, "write", 5)
@@ -48,6 +49,7 @@ def test_a_new_member_counts_once_it_has_joined():
     assert net[net.leaders()[0]].status()["members"] == ["n1", "n2", "n3", "n4", "n5"]
 
 
+@pytest.mark.slow
 def test_a_leader_that_leaves_is_followed_by_another():
     net = network({"server": 3})
     call(net, 1, "write", 5)
@@ -59,6 +61,7 @@ def test_a_leader_that_leaves_is_followed_by_another():
     assert net.leaders() == ["n2"], "a replica that has left causes no disruption"
 
 
+@pytest.mark.slow
 def test_a_replica_that_lost_its_disk_is_a_new_replica():
     net = network({"server": 3})
     call(net, 1, "write", 5)
@@ -139,6 +142,7 @@ def test_the_last_member_does_not_depend_on_a_replica_whose_removal_is_confirmed
     assert call(net, 2, "read") == 5
 
 
+@pytest.mark.slow
 def test_a_member_without_its_disk_does_not_count_toward_the_remaining_majority():
     net = network({"server": 3})
     call(net, 1, "write", 5)
@@ -151,6 +155,7 @@ def test_a_member_without_its_disk_does_not_count_toward_the_remaining_majority(
     assert call(net, 2, "read") == 5
 
 
+@pytest.mark.slow
 def test_impossible_changes_are_rejected():
     net = network({"server": 3, "spare": 2})
     net.kill("n3", "n5")
@@ -164,7 +169,7 @@ def test_impossible_changes_are_rejected():
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(12))
 def test_members_change_under_faults(seed):
     rng = random.Random(seed)

@@ -73,6 +73,7 @@ def test_a_retried_request_gets_its_result_and_is_not_executed_again() -> None:
     assert net.call("n1", "c", 0, "write", "x", 7).type == "info"
 
 
+@pytest.mark.slow
 def test_lost_messages_are_resent_and_a_lagging_replica_gets_a_state_transfer() -> None:
     net = network(5)
     net.packet_faults = PacketFaults(loss=0.1)
@@ -98,6 +99,7 @@ def test_without_a_majority_the_outcome_is_reported_as_unknown() -> None:
     assert wait_for_reply(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
 
 
+@pytest.mark.slow
 def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     net = network(3, compact_every=20)
     for sequence in range(1, 101):
@@ -185,7 +187,7 @@ def run(seed: int, random_faults: type[RandomFaults], protocol: type[Protocol] =
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_with_one_coordinator_and_no_failure_it_is_linearizable() -> None:
     for seed in range(5):
         print(f"seed {seed}")
@@ -199,7 +201,7 @@ def test_linearizable_with_one_coordinator_and_no_failure_over_many_runs() -> No
         run(seed, SurvivableFaults)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_random_faults_quickly_cause_a_violation() -> None:
     runs = runs_until_found(lambda seed: run(100 + seed, RandomFaults), 5)
     assert runs is not None

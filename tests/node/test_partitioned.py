@@ -73,6 +73,7 @@ def is_settled(net: FakeNetwork) -> bool:
 # ---- groups and keys
 
 
+@pytest.mark.slow
 def test_the_keys_have_the_groups_that_these_tests_expect() -> None:
     net = network()
     owners = net["n1"].owners
@@ -142,6 +143,7 @@ def test_a_transaction_in_one_group_needs_no_second_phase_and_no_other_group() -
     assert not {"begin", "lock", "finish"} & set(net.sent)
 
 
+@pytest.mark.slow
 def test_one_member_of_every_group_is_dead() -> None:
     net = network()
     net.kill(*(leader_of(net, group) for group in THREE_GROUPS))
@@ -151,6 +153,7 @@ def test_one_member_of_every_group_is_dead() -> None:
         assert transact(net, ["append", X, number], ["append", Y, number], replica=alive).type == "ok"
 
 
+@pytest.mark.slow
 def test_groups_that_cannot_reach_each_other() -> None:
     net = network(vote_seconds=0.5)
     transact(net, ["r", X, None], ["r", Y, None], replica="n4")  # now the leaders are known
@@ -162,6 +165,7 @@ def test_groups_that_cannot_reach_each_other() -> None:
     assert transact(net, ["r", X, None], ["r", Y, None], replica="n4").result == [["r", X, 2], ["r", Y, 2]]
 
 
+@pytest.mark.slow
 def test_the_next_leader_finishes_the_transaction_of_the_coordinator() -> None:
     net = network()
     transact(net, ["r", X, None], ["r", Y, None], replica="n2")  # now the leaders are known
@@ -173,6 +177,7 @@ def test_the_next_leader_finishes_the_transaction_of_the_coordinator() -> None:
     assert transact(net, ["r", X, None], ["r", Y, None], replica="n2").result == [["r", X, 1], ["r", Y, 1]]
 
 
+@pytest.mark.slow
 def test_transactions_wait_for_a_single_coordinator() -> None:
     net = network(coordinator="single")
     transact(net, ["r", X, None], ["r", Y, None], replica="n2")  # now the leaders are known
@@ -187,6 +192,7 @@ def test_transactions_wait_for_a_single_coordinator() -> None:
     assert response.outcome == Outcome.ok([["w", X, 1], ["w", Y, 1]])
 
 
+@pytest.mark.slow
 def test_a_repeated_request_gets_its_first_result_everywhere() -> None:
     net = network()
     steps = [["r", X, None], ["append", X, 1], ["append", Y, 1]]
@@ -195,6 +201,7 @@ def test_a_repeated_request_gets_its_first_result_everywhere() -> None:
     assert transact(net, ["r", X, None], ["r", Y, None], client="d").result == [["r", X, [1]], ["r", Y, [1]]]
 
 
+@pytest.mark.slow
 def test_transactions_that_need_the_same_keys_never_wait_forever() -> None:
     net = network()
     orders = [[["append", X, 1], ["append", Y, 1]], [["append", Y, 2], ["append", X, 2]]]
@@ -208,12 +215,14 @@ def test_transactions_that_need_the_same_keys_never_wait_forever() -> None:
 # ---- the map
 
 
+@pytest.mark.slow
 def test_a_key_that_belongs_to_no_group() -> None:
     net = network(ranges={"group 1": [0, 29], "group 2": [30, 49]})
     key = next(str(number) for number in range(1000) if share_of(str(number)) >= 50)
     assert transact(net, ["w", X, 1], ["w", key, 1]) == Outcome.fail(f"{key} belongs to no group")
 
 
+@pytest.mark.slow
 def test_an_unreadable_map() -> None:
     net = network(answer_seconds=2.0)
     net.kill("n1", "n2", "n3")
@@ -243,6 +252,7 @@ def test_a_range_moves_with_its_values_and_its_clients() -> None:
     assert sorted(owners[0] + owners[1]) == list(range(SHARES))
 
 
+@pytest.mark.slow
 def test_a_transaction_that_outlives_the_move_of_its_range_fails() -> None:
     net = network()
     transact(net, ["w", Y, 0])
@@ -253,6 +263,7 @@ def test_a_transaction_that_outlives_the_move_of_its_range_fails() -> None:
     assert transact(net, ["r", X, None], ["r", Y, None]).result == [["r", X, None], ["r", Y, 0]]
 
 
+@pytest.mark.slow
 def test_a_range_waits_for_transactions_in_doubt() -> None:
     net = network(coordinator="single")
     transact(net, ["r", X, None], ["r", Y, None], replica="n2")  # now the leaders are known
@@ -271,6 +282,7 @@ def test_a_range_waits_for_transactions_in_doubt() -> None:
 # ---- primaries that the map names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bugs", first_is_fast([[], ["named-too-early"]]))
 def test_no_new_primary_is_chosen_before_the_lease_expires(bugs: list[str]) -> None:
     """The primary of group 1 is cut off from all other replicas, and continues to serve its clients."""
@@ -335,6 +347,7 @@ def stress(seed: int, replicas: int = 9, protocol: type[Protocol] = Partitioned,
     return clients.outcomes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", first_is_fast(range(6)))
 @pytest.mark.parametrize("replicas", [3, 9])
 def test_random_faults(seed: int, replicas: int) -> None:
@@ -364,7 +377,7 @@ def check_case(case: RunSpec) -> str:
     return checker.check(simulate(case).events, check_options(case, LIMITS)).verdict
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", scenarios())
 def test_scenarios_have_their_expected_results(name: str) -> None:
     assert check_case(scenarios()[name]) == "valid"
@@ -399,7 +412,7 @@ scenario:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_primary_gets_no_lease_while_its_successor_is_being_appointed(tmp_path) -> None:
     (tmp_path / "late.yaml").write_text(LATE_APPOINTMENT)
     (case,) = load_campaign(tmp_path / "late.yaml")
@@ -409,7 +422,7 @@ def test_a_primary_gets_no_lease_while_its_successor_is_being_appointed(tmp_path
     assert [["r", "a", [1, 2]]] in results and [["r", "a", [1]]] not in results
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_without_a_replicated_coordinator_the_transaction_never_finishes() -> None:
     """The same scenario, but the coordinator that dies is not replicated."""
     case = scenarios()["the next leader decides"]
@@ -428,7 +441,7 @@ def test_without_a_replicated_coordinator_the_transaction_never_finishes() -> No
     assert check_case(single) != "valid"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_without_a_majority_of_each_group_transactions_over_groups_stop() -> None:
     case = scenarios()["one member of every group is dead"]
     assert case.scenario is not None

@@ -91,6 +91,7 @@ def test_the_first_value_stays_on_every_replica(replicas: int) -> None:
     assert not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_an_unwritten_key_can_be_read_repeatedly() -> None:
     """Each read completes at once. Each read also needs promises, which must not fill the disk."""
     net = network(3, snapshot_every=20, retry_seconds=0.25)
@@ -210,6 +211,7 @@ def test_an_acceptor_dies_after_it_accepted() -> None:
     assert read(net, "n2") == read(net, "n3") == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_one_of_many_concurrent_proposers_wins_and_all_agree(seed: int) -> None:
     net = network(5, seed)
@@ -231,7 +233,7 @@ def rounds(back_off: bool, seed: int) -> tuple[int, bool]:
     return sum(net[name].rejections for name in net.replicas), decided
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_dueling_proposers_finish_only_with_backoff() -> None:
     with_it = [rounds(True, seed) for seed in range(4)]
     without = [rounds(False, seed) for seed in range(4)]
@@ -268,6 +270,7 @@ def one_chosen_value(bugs: list[str], *, amnesia: bool) -> FakeNetwork:
     return net
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("amnesia", [False, True])
 def test_a_chosen_value_stays_chosen(amnesia: bool) -> None:
     net = one_chosen_value([], amnesia=amnesia)
@@ -302,6 +305,7 @@ def test_after_a_timeout_the_outcome_is_unknown() -> None:
     assert wait_for_reply(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
 
 
+@pytest.mark.slow
 def test_the_journal_size_is_bounded_by_the_decided_values() -> None:
     net = network(3, snapshot_every=10)
     for number in range(50):
@@ -338,7 +342,7 @@ def test_a_second_write_to_a_decided_key_fails_definitely() -> None:
 # ---- randomized runs
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
 def test_never_decides_twice_under_random_faults(seed: int) -> None:
     run(seed)
@@ -364,7 +368,7 @@ PLAYED = ["ignores-accepted", "accepted-not-persisted", "lowest-accepted-wins"]
 """Bugs that random faults rarely find, because a decision spreads within milliseconds. The tests above cover each of them."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("bug", "limit"), FOUND.items())
 def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     protocol = with_bugs("paxos", [bug])

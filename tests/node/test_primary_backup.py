@@ -91,6 +91,7 @@ def test_the_protocol_is_registered_and_has_a_leader_role() -> None:
     assert PrimaryBackup.leader_role == "primary"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 2, 5])
 def test_the_lowest_numbered_replica_is_the_first_primary(replicas: int) -> None:
     net = network(replicas)
@@ -164,6 +165,7 @@ def test_a_read_does_not_show_a_write_that_can_still_be_lost() -> None:
     assert net.call("n2", "d", 2, "read", "x").result is None
 
 
+@pytest.mark.slow
 def test_lost_duplicated_and_delayed_messages_are_tolerated() -> None:
     net = network(3, packet_faults=PacketFaults(max_delay_seconds=0.05, loss=0.1, duplication=0.3, late=0.1))
     clients = Clients(net, 4, keys=("x", "y"))
@@ -253,6 +255,7 @@ def test_a_late_duplicate_of_a_failed_compare_and_set_does_nothing() -> None:
     assert value_at(net, "n2") == 1
 
 
+@pytest.mark.slow
 def test_a_silent_backup_is_excluded_and_rejoins_with_a_state_transfer() -> None:
     net = network()
     net.kill("n3")
@@ -265,6 +268,7 @@ def test_a_silent_backup_is_excluded_and_rejoins_with_a_state_transfer() -> None
     assert value_at(net, "n3") == 5 and net["n3"].role == "backup"
 
 
+@pytest.mark.slow
 def test_the_old_primary_with_the_lowest_number_comes_back_as_a_backup() -> None:
     net = network()
     net.kill("n1")
@@ -278,6 +282,7 @@ def test_the_old_primary_with_the_lowest_number_comes_back_as_a_backup() -> None
     assert net.call("n1", "c", 2, "read", "x").result == 7
 
 
+@pytest.mark.slow
 def test_a_primary_that_restarts_before_it_is_suspected_is_replaced() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", 7)
@@ -287,6 +292,7 @@ def test_a_primary_that_restarts_before_it_is_suspected_is_replaced() -> None:
     assert net.call("n2", "c", 2, "read", "x").result == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["n1", "n3"])
 def test_a_dead_replica_blocks_progress_until_it_is_suspected(target: str) -> None:
     net = network(failure_timeout_seconds=1.0, heartbeat_seconds=0.1)
@@ -298,6 +304,7 @@ def test_a_dead_replica_blocks_progress_until_it_is_suspected(target: str) -> No
     assert 0.9 <= net.now - died <= 1.3
 
 
+@pytest.mark.slow
 def test_after_all_replicas_crash_there_is_no_primary_until_the_last_is_back() -> None:
     net = network()
     net.kill("n1")
@@ -316,6 +323,7 @@ def test_after_all_replicas_crash_there_is_no_primary_until_the_last_is_back() -
     assert len(digests(net)) == 1
 
 
+@pytest.mark.slow
 def test_one_way_cuts_do_not_stop_the_service() -> None:
     net = network(5)
     net.cut("n1", "n4")
@@ -374,7 +382,7 @@ def test_a_mark_on_a_mail_that_can_still_be_lost_is_not_acknowledged() -> None:
     assert mark.outcome is not None and mark.outcome.result is True
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_under_crashes_mail_is_never_lost_and_marks_may_be() -> None:
     kills = {"choices": [{"fault": "kill", "options": {"target": "primary"}, "for_seconds": 0.6}], "every_seconds": 1.2}
     forgotten = 0
@@ -435,6 +443,7 @@ def split(seed: int, **options: Any) -> tuple[FakeNetwork, Clients]:
     return net, clients
 
 
+@pytest.mark.slow
 def test_a_partition_makes_two_primaries_and_both_acknowledge() -> None:
     net, clients = split(seed=3)
     assert net.call("n1", "left", 1, "write", "z", "left").type == "ok"
@@ -483,7 +492,7 @@ def lost_writes(seed: int, replication: str) -> list[str]:
     return [key for key in acknowledged if value_at(net, "n2", key) is None]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_asynchronous_replication_loses_acknowledged_writes_and_synchronous_does_not() -> None:
     seeds = range(10)
     runs_with_losses = sum(bool(lost_writes(seed, "async")) for seed in seeds)
@@ -491,6 +500,7 @@ def test_asynchronous_replication_loses_acknowledged_writes_and_synchronous_does
     assert not any(lost_writes(seed, "sync") for seed in seeds)
 
 
+@pytest.mark.slow
 def test_a_backup_that_receives_little_traffic_is_not_excluded() -> None:
     net = network(3, replication="async", replication_interval_seconds=2.0)
     for number in range(30):
@@ -499,6 +509,7 @@ def test_a_backup_that_receives_little_traffic_is_not_excluded() -> None:
     assert net["n1"].view.number == 1
 
 
+@pytest.mark.slow
 def test_a_long_backlog_arrives_however_often_it_is_lost() -> None:
     net = network(2, replication="async", replication_interval_seconds=60.0, failure_timeout_seconds=2.0)
     for number in range(700):
@@ -559,11 +570,12 @@ def check_crashes(seed: int, replicas: int, protocol: type[PrimaryBackup] = Prim
     return clients.count("ok")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_linearizable_under_crashes() -> None:
     assert sum(check_crashes(seed, 3 + 2 * (seed % 2)) for seed in range(10)) > 250
 
 
+@pytest.mark.slow
 def test_linearizable_under_crashes_when_replicating_operations() -> None:
     assert sum(check_crashes(seed, 3, ship="operations") for seed in range(4)) > 80
 
@@ -601,7 +613,7 @@ class DoesNotWaitForBackups(PrimaryBackup):
         return self.applied
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("protocol", "limit"),
     [
@@ -650,6 +662,7 @@ def test_service_resumes_within_bounded_time_after_any_fault(seed: int) -> None:
     recovered(net)
 
 
+@pytest.mark.slow
 def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     net = network(3, compact_every=20)
     for sequence in range(1, 101):
@@ -737,6 +750,7 @@ class DelayedMessage:
         self._net.transmit(*self.kept[0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [PrimaryBackup, LogShipping])
 def test_a_state_transfer_from_before_a_crash_does_not_restore_membership(protocol: type[PrimaryBackup]) -> None:
     net = FakeNetwork(protocol, 3, 1)

@@ -43,6 +43,7 @@ def test_a_spare_with_the_lowest_number_does_not_start_as_primary():
     assert net.leaders() == ["n2"]
 
 
+@pytest.mark.slow
 def test_a_replica_that_has_left_never_rejoins_by_itself():
     net = network()
     assert net.change_for_good("leave", "n3")
@@ -58,6 +59,7 @@ def test_a_replica_that_has_left_never_rejoins_by_itself():
     assert net.leaders() == [], "n3 lacks the writes made since it left"
 
 
+@pytest.mark.slow
 def test_a_primary_that_leaves_hands_over():
     net = network()
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
@@ -87,6 +89,7 @@ def test_the_last_member_stays_also_if_the_primary_is_about_to_leave():
     assert net.call(net.leaders()[0], "c", 1, "write", "x", 5).type == "ok"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [PrimaryBackup, LogShipping])
 def test_a_primary_does_not_leave_before_another_member_knows_it(protocol):
     net = network({"server": 2}, protocol)
@@ -115,6 +118,7 @@ def test_impossible_changes_are_rejected():
         assert (response.outcome.type, response.outcome.error) == ("fail", reason)
 
 
+@pytest.mark.slow
 def test_one_change_at_a_time():
     net = network({"server": 3, "spare": 2})
     net.cut("n1", "n4")  # the primary hears n4, but cannot send it the state
@@ -127,6 +131,7 @@ def test_one_change_at_a_time():
     assert first.outcome.type == same.outcome.type == "ok"
 
 
+@pytest.mark.slow
 def test_a_change_that_takes_too_long_is_unknown():
     net = network()
     net.cut("n1", "n4")
@@ -135,7 +140,7 @@ def test_a_change_that_takes_too_long_is_unknown():
     assert response.outcome.type == "info"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(12))
 def test_replicas_join_and_leave_under_crashes(seed):
     rng = random.Random(seed)

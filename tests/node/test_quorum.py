@@ -62,6 +62,7 @@ def test_the_protocol_is_registered_and_has_no_leader() -> None:
     assert Quorum.leader_role is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
 def test_a_write_on_any_replica_is_read_on_every_replica(replicas: int) -> None:
     net = network(replicas)
@@ -71,6 +72,7 @@ def test_a_write_on_any_replica_is_read_on_every_replica(replicas: int) -> None:
         assert [read(net, other) for other in net.replicas] == [sequence] * replicas
 
 
+@pytest.mark.slow
 def test_operations_that_need_consensus_fail_definitely() -> None:
     assert network().call("n1", "c", 1, "cas", "x", [None, 1]).type == "fail"
 
@@ -86,6 +88,7 @@ def test_an_uncontended_read_takes_one_round_and_a_write_takes_two() -> None:
     assert dict(net.sent) == {"ask": 4, "copy": 4}
 
 
+@pytest.mark.slow
 def test_tolerates_losing_a_minority_and_stops_without_a_majority() -> None:
     net = network(5)
     net.call("n1", client_of(net, "n4"), 1, "write", "x", 5)
@@ -151,6 +154,7 @@ def test_a_write_that_is_sent_again_elsewhere_is_executed_once() -> None:
     assert read(net, "n1") == "b", "the write that it numbered is on its disk"
 
 
+@pytest.mark.slow
 def test_a_write_waits_for_the_replica_that_numbers_it_and_its_client_is_informed() -> None:
     net = network(3, answer_seconds=1.0)
     client = client_of(net, "n2")
@@ -169,6 +173,7 @@ def test_small_quorums_cause_stale_reads() -> None:
     assert net.call("n2", "r", 1, "read", "x").result is None
 
 
+@pytest.mark.slow
 def test_the_journal_is_bounded_by_keys_and_clients() -> None:
     net = network(3, snapshot_every=20)
     for sequence in range(1, 201):
@@ -183,6 +188,7 @@ def test_the_journal_is_bounded_by_keys_and_clients() -> None:
 # ---- randomized runs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_linearizable_under_random_faults(seed: int) -> None:
     run(seed)
@@ -196,7 +202,7 @@ def test_linearizable_under_many_random_faults(block: int) -> None:
         run(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_read_one_write_all_is_linearizable_too() -> None:
     for seed in range(0, 8, 2):
         print(f"seed {seed}")
@@ -212,12 +218,14 @@ PLAYED = ["no-write-back"]
 """Random faults rarely find this bug, because a reader keeps the value that it found. A test above covers it."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bug", "limit"), FOUND.items())
 def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     protocol = with_bugs("quorum", [bug])
     assert_bug_is_found(bug, limit, lambda seed: run(seed, protocol))
 
 
+@pytest.mark.slow
 def test_small_quorums_are_caught_as_well() -> None:
     with pytest.raises(ProtocolViolation):
         for seed in range(10):

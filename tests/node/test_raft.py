@@ -81,6 +81,7 @@ def test_options_that_cause_constant_elections_are_rejected() -> None:
         Raft.Options(heartbeat_seconds=1.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5, 7])
 def test_there_is_a_leader_and_operations_are_executed_everywhere(replicas: int) -> None:
     net = FakeNetwork(Raft, replicas, 1)
@@ -104,7 +105,7 @@ def test_a_follower_fails_definitely_and_names_the_leader() -> None:
         assert (outcome.type, outcome.error, outcome.leader) == ("fail", snapshot("not the leader"), "n1")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_messages_leave_after_the_disk_write() -> None:
     net = FakeNetwork(Raft, 5, 2)
     checked = 0
@@ -132,6 +133,7 @@ def test_messages_leave_after_the_disk_write() -> None:
     assert clients.count("ok") > 30 and checked > 100
 
 
+@pytest.mark.slow
 def test_a_write_takes_one_message_and_one_response_for_each_follower() -> None:
     net = network(5, heartbeat_seconds=0.5, election_seconds=1.0)
     net.run(0.2)
@@ -142,6 +144,7 @@ def test_a_write_takes_one_message_and_one_response_for_each_follower() -> None:
     assert (net.sent["append"], net.sent["appended"]) == (40, 40)
 
 
+@pytest.mark.slow
 def test_concurrent_requests_share_messages() -> None:
     net = network(5)
     net.sent.clear()
@@ -150,6 +153,7 @@ def test_concurrent_requests_share_messages() -> None:
     assert net.sent["append"] < 300, "not four messages per request"
 
 
+@pytest.mark.slow
 def test_concurrent_reads_share_a_round_and_write_nothing() -> None:
     net = network(5)
     net.call("n1", "w", 1, "write", "x", 5)
@@ -209,6 +213,7 @@ def test_a_replica_with_a_longer_log_of_an_earlier_term_is_not_elected() -> None
     wait_for_leader(net, "n3")
 
 
+@pytest.mark.slow
 def test_a_replica_that_was_cut_off_does_not_disturb_when_it_returns() -> None:
     net = network(5)
     isolate(net, "n5")
@@ -228,6 +233,7 @@ def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
     assert net.leaders() == ["n1"] and net["n1"].term == 1 and clients.count("ok") > 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deaf", [True, False])
 def test_a_leader_that_cannot_receive_or_send_is_replaced(deaf: bool) -> None:
     net = network(5)
@@ -264,6 +270,7 @@ def test_a_vote_that_was_not_synced_was_never_given() -> None:
     assert net["n3"].term == 1 and not votes
 
 
+@pytest.mark.slow
 def test_five_replicas_survive_two_failures_and_stop_safely_after_three() -> None:
     net = network(5)
     clients = Clients(net, 4)
@@ -312,6 +319,7 @@ def test_a_deposed_leader_replies_ok_if_the_next_leader_committed_its_entry() ->
     assert wait_for_reply(net, proposed).type == "ok"
 
 
+@pytest.mark.slow
 def test_a_client_eventually_learns_that_the_outcome_is_unknown() -> None:
     net = network(5, answer_seconds=3.0)
     isolate(net, "n1", "n2")
@@ -342,6 +350,7 @@ def test_a_late_message_does_not_truncate_later_entries(bugs: list[str]) -> None
     assert (net["n3"].log.last_index == 6) == (not bugs)
 
 
+@pytest.mark.slow
 def test_diverged_logs_find_their_common_prefix() -> None:
     net = network(5, heartbeat_seconds=1.0, election_seconds=100.0, batch=3)
     for leader, friend, following in (("n1", "n2", "n3"), ("n3", "n4", "n5"), ("n5", "n1", "n2")):
@@ -376,6 +385,7 @@ def test_a_lagging_replica_is_sent_entries_or_a_snapshot_if_it_is_far_behind() -
         assert net.call(leader, "c", lag, "cas", "x", [lag - 1, lag]).result is True, "a retry is not executed again"
 
 
+@pytest.mark.slow
 def test_the_journal_and_the_log_are_bounded_and_no_data_is_lost() -> None:
     net = network(3, snapshot_every=10)
     for sequence in range(1, 201):
@@ -411,6 +421,7 @@ def test_a_log_discards_its_prefix_and_remembers_its_terms() -> None:
 # ---- clients
 
 
+@pytest.mark.slow
 def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
@@ -452,6 +463,7 @@ def deposed_reader(protocol: type[Protocol]) -> Any:
     return read.outcome and read.outcome.result
 
 
+@pytest.mark.slow
 def test_a_deposed_leader_serves_no_read() -> None:
     assert deposed_reader(Raft) is None
     assert deposed_reader(with_bugs("raft", ["stale-reads"])) == "old"
@@ -506,6 +518,7 @@ def figure_eight(protocol: type[Protocol]) -> FakeNetwork:
     return net
 
 
+@pytest.mark.slow
 def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
     net = figure_eight(Raft)
     assert value_at(net, "n3") == "rival" and not net.invariants.violations, (
@@ -585,6 +598,7 @@ class ConstantElections(RandomFaults):
         self.net.restart(self.random.choice(self.net.replicas))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_linearizable_and_recovers_under_random_faults(seed: int) -> None:
     if seed < 6:
@@ -626,7 +640,7 @@ PLAYED = ["votes-twice"]
 """Random faults need a thousand runs or more to find this bug."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("bug", "limit"), FOUND_BY_FAULTS.items())
 def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert caught(bug, limit, FAST, RandomFaults) is not None, f"{bug} went unnoticed in {limit} runs"

@@ -74,6 +74,7 @@ def test_a_spare_replica_joins_and_then_counts() -> None:
     assert keeps_all_invariants(net)
 
 
+@pytest.mark.slow
 def test_a_new_member_gets_a_snapshot_and_all_replicas_remember_the_members() -> None:
     net = network(snapshot_every=10)
     for sequence in range(1, 50):
@@ -124,6 +125,7 @@ def cut_at_members(net: FakeNetwork, message: Message) -> None:
 # ---- leaving
 
 
+@pytest.mark.slow
 def test_a_leaving_leader_continues_until_the_change_is_committed_and_then_stops() -> None:
     net = network()
     first = leader(net)
@@ -173,11 +175,13 @@ def test_a_leader_that_has_left_cannot_join_while_it_still_leads() -> None:
     assert keeps_all_invariants(net)
 
 
+@pytest.mark.slow
 def test_a_replica_that_does_not_know_that_it_has_left_causes_no_disruption() -> None:
     net, terms = disturbed(Raft)
     assert terms == 0 and net.sent["prevote"] > 10 and keeps_all_invariants(net)
 
 
+@pytest.mark.slow
 def test_a_returning_replica_gets_the_entries_that_it_missed() -> None:
     net = network()
     removed = followers(net)[0]
@@ -193,6 +197,7 @@ def test_a_returning_replica_gets_the_entries_that_it_missed() -> None:
 # ---- without a disk
 
 
+@pytest.mark.slow
 def test_a_replica_without_its_disk_waits_until_it_has_joined_again() -> None:
     net = network()
     first, lost = leader(net), followers(net)[0]
@@ -383,7 +388,7 @@ BUGS = {
 """For each bug, the number of runs within which random faults find it."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_random_faults_find_this_bug(bug: str) -> None:
     assert_bug_is_found(bug, BUGS[bug], lambda seed: run(seed, with_bugs("raft", [bug])))
@@ -404,7 +409,7 @@ def test_members_change_under_many_random_faults(protocol: type[Protocol]) -> No
         run(seed, protocol)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(8))
 def test_members_change_under_random_faults(seed: int) -> None:
     print(f"seed {seed}")

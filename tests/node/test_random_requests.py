@@ -21,12 +21,13 @@ from tests.support.mutations import INPUTS, ODD_VALUES, SEED, damage, mutate
 from tests.support.ports import free_port
 from tests.support.proxy import LIMIT_SECONDS, ProxyProcess, receive_to_end
 
+pytestmark = pytest.mark.long
+
 SYSTEMS = [(protocol, machine) for protocol in PROTOCOLS for machine in MACHINES]
 VALUES = [None, "ann", 1, [1, 2], ["ann", "vase"], ["ann", "vase", 10]]
 """Each function of each state machine accepts one of these values."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("part", range(3))
 def test_no_client_request_crashes_a_replica(tmp_path: Path, part: int) -> None:
     """Covers every protocol with every state machine that it can replicate or could be provisioned with."""
@@ -61,7 +62,6 @@ def send_operation(rng: random.Random, apps: ReplicaApps, functions: dict[str, s
     assert response.get_json()["type"] in ("ok", "fail", "info"), body
 
 
-@pytest.mark.slow
 def test_no_control_request_breaks_a_replica(tmp_path: Path) -> None:
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")
@@ -83,7 +83,6 @@ def test_no_control_request_breaks_a_replica(tmp_path: Path) -> None:
     apps.replica.stop()
 
 
-@pytest.mark.slow
 def test_no_request_breaks_the_proxy_server() -> None:
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")
@@ -117,7 +116,6 @@ def test_no_request_breaks_the_proxy_server() -> None:
         assert process.stop() == "", "no traceback"
 
 
-@pytest.mark.slow
 def test_no_bytes_break_the_proxy_server() -> None:
     """The proxy server uses this project's own HTTP implementation."""
     rng = random.Random(SEED)

@@ -107,6 +107,7 @@ def test_a_copy_that_was_cut_off_is_sent_the_updates_that_it_missed() -> None:
     assert read(net, "n3") == 9 and not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_lost_and_late_updates_are_sent_again_and_taken_in_order() -> None:
     net = network(5)
     net.packet_faults = PacketFaults(loss=0.2, duplication=0.2, late=0.2)
@@ -117,6 +118,7 @@ def test_lost_and_late_updates_are_sent_again_and_taken_in_order() -> None:
     assert len({net[name].status()["digest"] for name in net.replicas}) == 1 and not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_a_copy_keeps_its_disk_state_and_a_new_copy_gets_a_state_transfer() -> None:
     net = network(balancer="none", compact_every=10)
     for value in range(40):
@@ -241,7 +243,7 @@ SPREADS: list[dict[str, Any]] = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("options", SPREADS, ids=lambda options: " ".join(map(str, options.values())))
 def test_reads_are_stale_and_not_linearizable_and_no_invariant_is_violated(options: dict[str, Any]) -> None:
     spec, simulated = run(options=options)
@@ -251,7 +253,7 @@ def test_reads_are_stale_and_not_linearizable_and_no_invariant_is_violated(optio
     assert not simulated.invariant_violations and simulated.stalled is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_balancers_differ_in_how_often_reads_go_back_in_time() -> None:
     back = {
         balancer: run_checker("staleness", *run(options={"balancer": balancer, "push_seconds": 0.2})).statistics[
@@ -262,6 +264,7 @@ def test_balancers_differ_in_how_often_reads_go_back_in_time() -> None:
     assert back["dns"] <= back["hardware"]
 
 
+@pytest.mark.slow
 def test_with_push_and_no_faults_the_lag_is_one_period_plus_the_network_delay() -> None:
     spec, simulated = run(options={"push_seconds": 0.3}, checks={"staleness_limit_ms": 320})
     stale = run_checker("staleness", spec, simulated)
@@ -294,7 +297,7 @@ def bounded(seed: int) -> int:
     return int(stale.statistics["stale"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_time_to_live_bounds_staleness_under_random_faults() -> None:
     assert sum(bounded(seed) for seed in range(3)) > 20
 
@@ -341,6 +344,7 @@ FOUND = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", FOUND)
 def test_a_bug_is_found(bug: str) -> None:
     assert found(bug) == FOUND[bug]

@@ -48,6 +48,7 @@ def fresh(registry: Registry) -> Registry:
     return Registry(registry.kind, registry.paths, registry.groups)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("installed")
 @pytest.mark.parametrize("group", GROUPS)
 def test_classes_of_installed_packages_are_found_by_name(group: str) -> None:
@@ -63,6 +64,7 @@ def test_a_built_in_name_cannot_be_replaced() -> None:
     assert fresh(PROTOCOLS)["raft"].__name__ == "Raft"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("installed")
 def test_an_entry_point_that_cannot_be_imported_is_reported_in_one_sentence() -> None:
     with pytest.raises(
@@ -72,6 +74,7 @@ def test_an_entry_point_that_cannot_be_imported_is_reported_in_one_sentence() ->
         fresh(CHECKERS)["broken"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("installed")
 def test_a_misspelled_name_gets_a_suggestion() -> None:
     with pytest.raises(

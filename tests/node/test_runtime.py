@@ -52,6 +52,7 @@ def reply_with(fixture: RuntimeFixture, outcome: Outcome) -> None:
 # The input and output of handlers
 
 
+@pytest.mark.slow
 def test_a_request_is_handled_and_its_reply_reaches_the_client(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         reply_with(fixture, Outcome.ok({"seen": True}))
@@ -60,6 +61,7 @@ def test_a_request_is_handled_and_its_reply_reaches_the_client(tmp_path: Path) -
         assert (request.client, request.sequence, request.operation) == ("c1", 1, write("x", 1))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outcome", [Outcome.fail("not me", "n2"), Outcome.info("who knows")])
 def test_a_reply_carries_error_and_hint(tmp_path: Path, outcome: Outcome) -> None:
     with RuntimeFixture(tmp_path) as fixture:
@@ -67,6 +69,7 @@ def test_a_reply_carries_error_and_hint(tmp_path: Path, outcome: Outcome) -> Non
         assert perform(fixture) == {"type": outcome.type, "error": outcome.error, "leader": outcome.leader}
 
 
+@pytest.mark.slow
 def test_messages_are_handled_in_order_with_their_sender(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.runtime.deliver("n2", [{"n": 1}, {"n": 2}])
@@ -75,12 +78,14 @@ def test_messages_are_handled_in_order_with_their_sender(tmp_path: Path) -> None
         assert fixture.protocol.seen == [("n2", {"n": 1}), ("n2", {"n": 2}), ("n3", {"n": 3})]
 
 
+@pytest.mark.slow
 def test_the_protocol_knows_itself_and_its_peers_by_number(tmp_path: Path) -> None:
     fixture = RuntimeFixture(tmp_path)
     assert (fixture.protocol.io.id, fixture.protocol.io.peers) == ("n1", ("n2", "n3"))
     fixture.runtime.stop()
 
 
+@pytest.mark.slow
 def test_sent_messages_are_copied(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         message = {"list": [1]}
@@ -95,7 +100,7 @@ def test_sent_messages_are_copied(tmp_path: Path) -> None:
         assert fixture.links["n2"].sent == [b'{"list":[1]}']
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_handlers_run_one_at_a_time(tmp_path: Path) -> None:
     inside = 0
     together: list[int] = []
@@ -121,6 +126,7 @@ def test_handlers_run_one_at_a_time(tmp_path: Path) -> None:
         assert set(together) == {1}
 
 
+@pytest.mark.slow
 def test_a_status_is_never_taken_in_the_middle_of_a_handler(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         entered, leave = threading.Event(), threading.Event()
@@ -141,6 +147,7 @@ def test_a_status_is_never_taken_in_the_middle_of_a_handler(tmp_path: Path) -> N
 # No output leaves before it is durable
 
 
+@pytest.mark.slow
 def test_neither_replies_nor_messages_leave_before_the_sync(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
 
@@ -181,6 +188,7 @@ def test_output_of_a_later_handler_waits_for_earlier_appends(tmp_path: Path) -> 
         wait_for(lambda: fixture.links["n2"].sent)
 
 
+@pytest.mark.slow
 def test_many_handlers_share_one_sync(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.protocol.on_each = lambda event: fixture.protocol.io.append({})
@@ -196,6 +204,7 @@ def test_handlers_that_append_nothing_need_no_sync(tmp_path: Path) -> None:
         assert fixture.journal.syncs == 0
 
 
+@pytest.mark.slow
 def test_a_failed_sync_ends_the_replica_and_no_output_leaves(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.journal.failure = JournalFailed("the disk is full")
@@ -214,6 +223,7 @@ def test_a_failed_sync_ends_the_replica_and_no_output_leaves(tmp_path: Path) -> 
         assert client.result(20)["type"] == "info"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("late", [False, True])
 def test_a_handler_that_raises_ends_the_replica_and_no_output_of_its_turn_leaves(tmp_path: Path, late: bool) -> None:
     with RuntimeFixture(tmp_path) as fixture:
@@ -245,6 +255,7 @@ def test_sending_a_message_that_is_not_json_ends_the_replica(tmp_path: Path, mes
         wait_for(lambda: fixture.crashes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("peer", ["n1", "n4"])
 def test_sending_to_self_or_to_an_unknown_replica_is_an_error(tmp_path: Path, peer: str) -> None:
     with RuntimeFixture(tmp_path) as fixture:
@@ -269,6 +280,7 @@ def test_recovery_that_raises_ends_the_replica(tmp_path: Path) -> None:
     fixture.runtime.stop()
 
 
+@pytest.mark.slow
 def test_compaction_replaces_the_journal_before_anything_leaves(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
 
@@ -285,6 +297,7 @@ def test_compaction_replaces_the_journal_before_anything_leaves(tmp_path: Path) 
 # Replies without a waiting client, and clients that get no reply
 
 
+@pytest.mark.slow
 def test_a_request_without_a_reply_becomes_info(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, NeverReplies) as fixture:
         assert perform(fixture, timeout_seconds=0.05) == {
@@ -295,6 +308,7 @@ def test_a_request_without_a_reply_becomes_info(tmp_path: Path) -> None:
         assert fixture.runtime.host_status()["open_requests"] == 0
 
 
+@pytest.mark.slow
 def test_a_reply_that_comes_too_late_or_twice_is_dropped_quietly(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         assert perform(fixture, timeout_seconds=0.05)["type"] == "info"
@@ -311,6 +325,7 @@ def test_a_reply_that_comes_too_late_or_twice_is_dropped_quietly(tmp_path: Path)
         assert fixture.crashes == []
 
 
+@pytest.mark.slow
 def test_a_stopping_runtime_reports_unknown_outcomes_to_its_clients(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         client = in_thread(perform, fixture)
@@ -337,6 +352,7 @@ def test_a_mailbox_takes_all_or_nothing() -> None:
     assert mailbox.take(9, 0) == []
 
 
+@pytest.mark.slow
 def test_a_full_mailbox_rejects_messages_and_requests(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, mailbox_limit=2) as fixture:
         leave = threading.Event()
@@ -354,6 +370,7 @@ def test_a_full_mailbox_rejects_messages_and_requests(tmp_path: Path) -> None:
         assert [event[1]["n"] for event in fixture.protocol.seen] == [0, 1, 2]
 
 
+@pytest.mark.slow
 def test_the_number_of_pending_requests_is_bounded(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, open_requests_limit=2) as fixture:
         clients = [in_thread(perform, fixture), in_thread(perform, fixture)]
@@ -371,6 +388,7 @@ def test_the_number_of_pending_requests_is_bounded(tmp_path: Path) -> None:
 # Timers on a skewed clock
 
 
+@pytest.mark.slow
 def test_timers_use_the_skewed_clock(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.protocol.on_each = lambda event: (
@@ -384,6 +402,7 @@ def test_timers_use_the_skewed_clock(tmp_path: Path) -> None:
         assert fixture.protocol.seen.count("hour") == 1
 
 
+@pytest.mark.slow
 def test_a_canceled_timer_is_never_delivered(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
 
@@ -401,6 +420,7 @@ def test_a_canceled_timer_is_never_delivered(tmp_path: Path) -> None:
         assert fixture.protocol.seen[1:] == ["first", "third"]
 
 
+@pytest.mark.slow
 def test_a_timer_that_is_always_due_does_not_keep_messages_waiting(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.protocol.on_each = lambda event: fixture.protocol.io.set_timer("again", 0)
@@ -414,6 +434,7 @@ def test_a_timer_that_is_always_due_does_not_keep_messages_waiting(tmp_path: Pat
 # A stateful service
 
 
+@pytest.mark.slow
 def test_a_protocol_recovers_from_the_records_of_its_journal(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, DurableReplica) as fixture:
         perform(fixture, "x", 41)
@@ -444,6 +465,7 @@ def stored(fixture: RuntimeFixture) -> list[dict[str, Any]]:
 # Protocols that misuse their interface
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("handler", "fix"),
     [
@@ -478,6 +500,7 @@ def test_a_replica_that_never_has_a_usable_status_exits(tmp_path: Path, monkeypa
     assert code == EXIT_HANDLER_RAISED and "a bug in the protocol RecordsEvents: status() returned None" in message
 
 
+@pytest.mark.slow
 def test_a_status_that_fails_later_is_only_logged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

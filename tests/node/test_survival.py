@@ -25,6 +25,8 @@ from rashomon.simulation.simulator.run import simulate
 from tests.support.simulations import simulated_spec
 from tests.support.tiers import first_is_fast
 
+pytestmark = pytest.mark.slow
+
 APART_SECONDS = 3.0
 """The time between two kills. An election or a lease expiry finishes within half of this time."""
 

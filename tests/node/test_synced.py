@@ -29,6 +29,7 @@ def records(directory: Path) -> list[object]:
     return found
 
 
+@pytest.mark.slow
 def test_a_journal_that_syncs_loses_nothing(directory: Path) -> None:
     seed = random.randrange(1_000_000)
     print("seed", seed)

@@ -139,6 +139,7 @@ def test_a_request_overtaken_by_a_later_request_is_not_executed() -> None:
     assert net.call("n1", "reader", 1, "read", "x").result == 101
 
 
+@pytest.mark.slow
 def test_a_lost_message_is_sent_again_and_aborts_nothing() -> None:
     net = network()
     net.packet_faults = PacketFaults(loss=0.3)
@@ -159,6 +160,7 @@ def test_a_retried_request_gets_its_result_and_is_not_executed_again() -> None:
 # ---- blocking
 
 
+@pytest.mark.slow
 def test_when_the_leader_dies_after_the_votes_all_replicas_block_safely() -> None:
     net = network()
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
@@ -180,6 +182,7 @@ def test_when_the_leader_dies_after_the_votes_all_replicas_block_safely() -> Non
     assert not net.invariants.violations
 
 
+@pytest.mark.slow
 def test_a_replica_that_missed_the_decision_delays_reads_until_it_learns_it() -> None:
     net = network(retry_seconds=0.1, vote_seconds=2.0)
 
@@ -214,6 +217,7 @@ def test_a_prepared_operation_survives_the_death_of_all_but_its_leader() -> None
     assert len({read(net, name).result for name in net.replicas}) == 1
 
 
+@pytest.mark.slow
 def test_a_dead_leader_shows_as_an_outage_and_not_as_a_violation() -> None:
     spec = simulated_spec(
         system={"name": "two-phase-commit"},
@@ -231,6 +235,7 @@ def test_a_dead_leader_shows_as_an_outage_and_not_as_a_violation() -> None:
 # ---- disks
 
 
+@pytest.mark.slow
 def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     net = network(3, compact_every=20)
     for sequence in range(1, 101):
@@ -286,7 +291,7 @@ def run(seed: int, protocol: type[Protocol] = TwoPhaseCommit, **options: Any) ->
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_linearizable_under_random_faults() -> None:
     acknowledged = 0
     for seed in range(4):
@@ -312,6 +317,7 @@ FOUND = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bug", "limit"), FOUND.items())
 def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     protocol = with_bugs("two-phase-commit", [bug])

@@ -16,6 +16,8 @@ from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.simulator.run import simulate
 
+pytestmark = pytest.mark.long
+
 DIRECTORY = Path(__file__).parent
 SCENARIOS = {file.stem: file for file in sorted(DIRECTORY.glob("[0-9]*.yaml"))}
 STALLING_BUGS = {"43_leaders_need_no_timeout"}
@@ -38,7 +40,6 @@ def verdicts(spec: RunSpec) -> dict[str, str]:
     return {name: run_checker(configured.get(name) or CHECKERS[name](), events, options).verdict for name in checkers}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_clients_see_wrong_data_or_no_response_only_with_the_bug(name: str) -> None:
     (spec,) = load_campaign(SCENARIOS[name])
@@ -50,7 +51,6 @@ def test_clients_see_wrong_data_or_no_response_only_with_the_bug(name: str) -> N
     assert set(verdicts(corrected(spec)).values()) == {"valid"}
 
 
-@pytest.mark.slow
 def test_the_files_to_be_explored_name_the_same_classes() -> None:
     for name, scenario in SCENARIOS.items():
         specs = [*load_campaign(scenario), *load_campaign(DIRECTORY / "explore" / f"{name}.yaml")]

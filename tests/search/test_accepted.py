@@ -61,6 +61,7 @@ def junit_cases():
     return {case.get("name"): case.findtext("failure") for case in cases}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("file", ["mine.yaml", "plan.yaml"])
 def test_the_printed_entry_turns_the_next_invocation_green(explore, file):  # noqa: F811
     _, document, output = explore(FINDING)
@@ -82,6 +83,7 @@ def test_the_printed_entry_turns_the_next_invocation_green(explore, file):  # no
     assert junit_cases() == {"explore: mine": None, f"explore: mine: Accepted: {WRITES.entry}": None}
 
 
+@pytest.mark.long
 def test_an_entry_that_is_too_narrow_leaves_the_finding(explore):  # noqa: F811
     explore(FINDING)
     accept(1)
@@ -91,6 +93,7 @@ def test_an_entry_that_is_too_narrow_leaves_the_finding(explore):  # noqa: F811
     assert "never matched: {lost_before: takeover, within_seconds: 1.0}" in output
 
 
+@pytest.mark.long
 def test_an_accepted_run_counts_once_its_entry_is_narrowed(explore):  # noqa: F811
     accept(1.5)
     assert explore(ACCEPTED)[1]["exit_code"] == 0
@@ -119,6 +122,7 @@ def search_with(**entry):
     return Search(subjects, state)
 
 
+@pytest.mark.long
 def test_an_entry_for_takeovers_adds_a_late_one_to_the_opening():
     def has_late_takeover(search):
         return any("long after" in trial.words for trial in search.patterns.openings())
@@ -127,6 +131,7 @@ def test_an_entry_for_takeovers_adds_a_late_one_to_the_opening():
     assert not has_late_takeover(search_with(stale_seconds=1))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("file", [{"file": "pid"}, {}], ids=["entry with a file", "entry without"])
 def test_an_accepted_failed_start_is_avoided_once_it_has_occurred_even_next_to_other_clusters(file):
     search = search_with(failed_start="lock file is empty", **file)
@@ -157,10 +162,12 @@ def paste_printed_entry(output, file):
     return replace(VALID, guarantees=RunGuarantees(accepted=[matched]))
 
 
+@pytest.mark.long
 def test_a_finding_with_a_narrower_entry_does_not_offer_its_file(explore):  # noqa: F811
     assert "{finding:" not in explore(FINDING)[2]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("file", ["mine.yaml", "plan.yaml"])
 def test_a_finding_that_is_accepted_by_its_file_is_repeated_once_in_each_invocation(explore, file):  # noqa: F811
     (failed,), _, output = explore(BEHIND)
@@ -174,6 +181,7 @@ def test_a_finding_that_is_accepted_by_its_file_is_repeated_once_in_each_invocat
     assert "accepted: 6 findings, replica behind. Reason: Known." in output
 
 
+@pytest.mark.long
 def test_the_pattern_of_an_accepted_finding_gets_no_run_besides_the_repeat(explore):  # noqa: F811
     Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
     (failed,), _, output = explore(BEHIND)
@@ -187,11 +195,13 @@ def test_the_pattern_of_an_accepted_finding_gets_no_run_besides_the_repeat(explo
     assert "Seeds that failed before: 1 with accepted findings." in output
 
 
+@pytest.mark.long
 def test_a_repeat_without_a_verdict_does_not_say_that_the_finding_is_gone(explore):  # noqa: F811
     paste_printed_entry(explore(BEHIND)[2], "mine.yaml")
     assert "no longer seen" not in explore(replace(VALID, verdict="unknown"))[2]
 
 
+@pytest.mark.long
 def test_a_finding_counts_again_once_its_file_names_another_bug(explore):  # noqa: F811
     accepted = paste_printed_entry(explore(BEHIND)[2], "mine.yaml")
     assert explore(accepted)[1]["exit_code"] == 0
@@ -203,6 +213,7 @@ def test_a_finding_counts_again_once_its_file_names_another_bug(explore):  # noq
     assert "not shown to be fixed yet: earlier finding 1, replica behind" in output
 
 
+@pytest.mark.long
 def test_the_repeat_of_an_accepted_finding_is_not_limited_by_the_share_for_repeats(explore):  # noqa: F811
     paste_printed_entry(explore(BEHIND)[2], "mine.yaml")
     subjects = subjects_of(Path("plan.yaml"))
@@ -210,6 +221,7 @@ def test_the_repeat_of_an_accepted_finding_is_not_limited_by_the_share_for_repea
     assert search.next_trial(seconds_for_repeats=0).purpose == "regression"
 
 
+@pytest.mark.long
 def test_another_finding_in_the_repeat_is_new_and_its_file_needs_no_other(explore):  # noqa: F811
     accepted = paste_printed_entry(explore(BEHIND)[2], "plan.yaml")
     _, document, output = explore(violation(damage("no progress", "crash")))

@@ -49,12 +49,14 @@ def test_only_stale_values_without_a_fault_lower_the_promise(anomaly, faults, ne
     assert needed_for(CheckResult("linearizable", "violation", "", [finding]), *faults) == needed
 
 
+@pytest.mark.slow
 def test_a_broken_level_gets_the_strongest_model_that_held():
     check = checked(lost_update("x@rr"))
     assert needed_for(check) == Allowances(levels={"repeatable read": "causal"})
     assert needed_for(check, "crash") == Allowances()
 
 
+@pytest.mark.slow
 def test_the_proof_of_a_broken_level_precedes_the_first_fault_if_it_can():
     fault = {"type": "invoke", "process": "nemesis", "f": "inject", "fault": "kill", "number": 1, "time": 10**8}
     for first, second in ("xy", "yx"):
@@ -72,6 +74,7 @@ def after_finding(outcome, subject=None):
     return search, first
 
 
+@pytest.mark.long
 def test_the_pattern_is_tried_again_with_the_weaker_promise_also_after_resuming():
     search, first = after_finding(violation(damage("cas on a stale value"), allowances=EVENTUAL))
     resumed = Search(search.subjects, SearchState.model_validate_json(search.state.model_dump_json()))
@@ -85,6 +88,7 @@ def test_the_pattern_is_tried_again_with_the_weaker_promise_also_after_resuming(
         assert "`consistency: eventual`" in table_of_search(current.state, 0, "").advice[0]
 
 
+@pytest.mark.slow
 def test_stale_reads_hide_nothing_so_their_pattern_is_not_tried_again():
     search, first = after_finding(violation(damage("stale read"), allowances=EVENTUAL))
     following = search.next_trial()
@@ -92,6 +96,7 @@ def test_stale_reads_hide_nothing_so_their_pattern_is_not_tried_again():
     assert following.choice.allowances == EVENTUAL
 
 
+@pytest.mark.long
 def test_a_finding_about_a_file_of_the_setup_does_not_end_its_pattern():
     crash = Damage(guarantee=REPLICAS_RECOVER, anomaly="replica crashed", faults=["power loss"])
     search, first = after_finding(violation(crash, allowances=Allowances(synced_setup=True)))

@@ -16,7 +16,7 @@ from rashomon.search.real.subject import Subject, load_entry
 from rashomon.search.real.trials import RunOutcome
 from tests.support.search_runs import STORE, capable_machine, choice_of  # noqa: F401
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 VALID = RunOutcome("valid", "fine", "run", faults_took_effect=True)
 CLEAN_STOPS = "clean stops and crashes"

@@ -91,6 +91,7 @@ def test_other_clusters_do_not_lower_the_load_of_later_runs():
     assert discount(replace(VALID, is_overloaded=True)) == VALID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("misses", [0, ATTEMPTS - 1])
 def test_a_violation_that_load_may_cause_counts_once_it_recurs_alone(search, misses):
     record_shared(search, LOST)
@@ -101,6 +102,7 @@ def test_a_violation_that_load_may_cause_counts_once_it_recurs_alone(search, mis
     assert search.state.runs_by_shape == {"0 kill": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("alone", "verdict"), [(VALID, "unknown"), (violation(damage("stale read")), "violation")])
 def test_a_violation_that_never_recurs_keeps_its_cell_unknown(search, alone, verdict):
     record_shared(search, LOST)
@@ -110,6 +112,7 @@ def test_a_violation_that_never_recurs_keeps_its_cell_unknown(search, alone, ver
     assert cell.state == "unknown"
 
 
+@pytest.mark.slow
 def test_one_repeat_confirms_all_runs_with_the_same_damage_and_later_ones_count_at_once(search):
     record_shared(search, LOST)
     record_shared(search, LOST, replace(TRIAL, words="other"))
@@ -118,6 +121,7 @@ def test_one_repeat_confirms_all_runs_with_the_same_damage_and_later_ones_count_
     assert [run.verdict for run in search.state.runs] == ["unknown", "unknown", "violation", "violation"]
 
 
+@pytest.mark.slow
 def test_a_known_stall_does_not_explain_one_under_another_fault(search):
     search.record(TRIAL, violation(damage("no progress", "crash")))
     assert not next(search.repeats.of_worst_finding()).may_share_machine
@@ -126,12 +130,14 @@ def test_a_known_stall_does_not_explain_one_under_another_fault(search):
     assert [run.verdict for run in search.state.runs] == ["violation", "violation", "unknown"]
 
 
+@pytest.mark.slow
 def test_a_known_crash_does_not_explain_a_failed_start_with_a_new_error(search):
     search.record(TRIAL, violation(damage("replica crashed", "crash")))
     record_shared(search, violation(damage("replica crashed", "crash", cause="failed start: out of memory")))
     assert [finding.cause for finding in search.state.findings] == [""]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("anomaly", "verdict"), [("lost write", "unknown"), ("no progress", "valid")])
 @pytest.mark.usefixtures("no_required_kinds")
 def test_the_next_invocation_forgets_only_a_doubted_stall(search, anomaly, verdict):
@@ -150,6 +156,7 @@ def test_a_run_that_also_fails_alone_is_set_aside(search):
     assert search.outcome().verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "is_doubted"), [("crash", False), ("pause", True)])
 def test_another_run_settles_a_doubt_only_under_the_same_faults(search, kind, is_doubted):
     record_shared(search, LOST)
@@ -173,12 +180,14 @@ def test_a_doubt_that_a_new_finding_explains_is_not_repeated(search):
     assert ["crash", "power loss"] in [sighting.faults for sighting in finding.sightings]
 
 
+@pytest.mark.slow
 def test_an_undecided_run_that_misses_data_as_in_a_finding_is_not_repeated(search):
     search.record(TRIAL, LOST)
     record_shared(search, RunOutcome("unknown", "", "", guarantees=RunGuarantees(damage=[MISSING])))
     assert (search.confirmations.pending, search.state.runs[-1].findings) == ([], [0])
 
 
+@pytest.mark.slow
 def test_the_repeat_of_a_doubt_waits_in_full_because_it_could_not_settle_the_doubt_otherwise(search):
     search.record(TRIAL, LOST)
     record_shared(search, violation(damage("resurrected key", "disk")))
@@ -202,6 +211,7 @@ def resumed(search):
     return Search(search.subjects, state)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anomaly", ["replica crashed", "no progress"])
 def test_after_the_budget_only_the_worst_doubt_becomes_a_finding_and_the_next_invocation_has_the_rest(search, anomaly):
     milder = violation(damage(anomaly, "crash"))
@@ -218,6 +228,7 @@ def test_after_the_budget_only_the_worst_doubt_becomes_a_finding_and_the_next_in
     assert not list(_describe_doubts(search))
 
 
+@pytest.mark.slow
 def test_few_runs_exceed_the_budget_if_no_doubt_recurs(search):
     for _ in range(3):
         record_shared(search, CRASHED)
@@ -225,6 +236,7 @@ def test_few_runs_exceed_the_budget_if_no_doubt_recurs(search):
     assert search.outcome().verdict == "unknown"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_without_damage_that_is_left_to_the_next_invocation_is_set_aside(search):
     for _ in range(2):

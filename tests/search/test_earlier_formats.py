@@ -105,6 +105,7 @@ def test_a_finding_still_counts_after_a_change(tmp_path):
     assert earlier.is_pending and earlier.finding.sightings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [
@@ -135,6 +136,7 @@ def test_a_damaged_search_is_reported(tmp_path, damaged):
         resume(tmp_path, damaged)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", [3, 4])
 def test_each_run_without_a_count_counts_once(tmp_path, format):
     best = {"choice": asdict(choice_of(KILL_ALL, system="store")), "tried": 4, "showed": [8, 9]}

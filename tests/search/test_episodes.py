@@ -47,6 +47,7 @@ def after_opening(search):
     return trial
 
 
+@pytest.mark.long
 def test_three_short_runs_have_each_kind_of_fault_and_only_the_second_is_traced(tmp_path):
     search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock]\n"))
     cases = list(map(search.case_of, first_pass(search)[:3]))
@@ -57,6 +58,7 @@ def test_three_short_runs_have_each_kind_of_fault_and_only_the_second_is_traced(
     ]
 
 
+@pytest.mark.long
 def test_a_slow_cluster_plays_more_patterns_than_a_fast_one(tmp_path):
     search = search_of(describe(tmp_path))
     slow = first_pass(search)
@@ -66,6 +68,7 @@ def test_a_slow_cluster_plays_more_patterns_than_a_fast_one(tmp_path):
     assert "clean stops and crashes" not in {later.words for trial in slow for later in trial.later}
 
 
+@pytest.mark.long
 def test_each_episode_keeps_the_faults_of_its_pattern_and_follows_a_pause(tmp_path):
     search = search_of(describe(tmp_path))
     trial = after_opening(search)
@@ -77,6 +80,7 @@ def test_each_episode_keeps_the_faults_of_its_pattern_and_follows_a_pause(tmp_pa
     assert fit_choice(trial.choice, search.subjects[0]) == trial.choice
 
 
+@pytest.mark.long
 def test_a_saved_run_whose_episodes_do_not_fit_its_faults_keeps_only_the_faults(tmp_path):
     search = search_of(describe(tmp_path))
     choice = search.next_trial().choice
@@ -84,6 +88,7 @@ def test_a_saved_run_whose_episodes_do_not_fit_its_faults_keeps_only_the_faults(
     assert fit_choice(edited, search.subjects[0]) == replace(edited, episodes=[])
 
 
+@pytest.mark.long
 def test_patterns_that_a_run_has_not_reached_get_another_cluster(tmp_path):
     search = search_of(describe(tmp_path))
     trial = after_opening(search)
@@ -93,6 +98,7 @@ def test_patterns_that_a_run_has_not_reached_get_another_cluster(tmp_path):
     assert {(0, later.words) for later in trial.later[1:]} <= {*search.patterns.untried_patterns()}
 
 
+@pytest.mark.long
 def test_a_running_episode_is_not_started_again_and_episodes_end_within_the_budget(tmp_path):
     search = search_of(describe(tmp_path))
     trial = after_opening(search)
@@ -101,6 +107,7 @@ def test_a_running_episode_is_not_started_again_and_episodes_end_within_the_budg
     assert 0 < len(search.next_trial(seconds_left=40).later) < len(trial.later)
 
 
+@pytest.mark.long
 def test_no_episode_is_added_whose_slow_failover_would_outlast_the_time(tmp_path):
     search = search_of(describe(tmp_path))
     search.plans[0].learned.failover_seconds = 30
@@ -110,6 +117,7 @@ def test_no_episode_is_added_whose_slow_failover_would_outlast_the_time(tmp_path
     assert expected_seconds(trial.choice, 30) <= 60
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("needs_past", [False, True])
 def test_a_finding_is_tried_on_a_fresh_cluster_with_each_suspected_episode(tmp_path, needs_past):
     search = search_of(describe(tmp_path))
@@ -130,6 +138,7 @@ def test_a_finding_is_tried_on_a_fresh_cluster_with_each_suspected_episode(tmp_p
     assert [run.faults for run in single_episodes(best) or [best]] == tried[-1]
 
 
+@pytest.mark.long
 def test_a_finding_is_tried_alone_only_after_the_opening(tmp_path):
     search = search_of(describe(tmp_path))
     lost = violation(damage("lost write", "crash"), faults_took_effect=True, injections=100)
@@ -150,6 +159,7 @@ def durations(search):
     return {trial.words: [options["for_seconds"] for _, options in trial.choice.named_faults] for trial in trials}
 
 
+@pytest.mark.long
 def test_a_fault_that_is_meant_to_cause_a_failover_lasts_long_enough(tmp_path):
     search = search_of(describe(tmp_path))
     usual = durations(search)
@@ -176,6 +186,7 @@ def isolations_in(trials):
     return [runs[name].named_faults[0][1]["for_seconds"] for name in ("the leader is isolated", "several failovers")]
 
 
+@pytest.mark.long
 def test_the_first_run_already_outlasts_the_measured_failover(tmp_path):
     search = measured_search(tmp_path, restart_seconds=5, failover_seconds=30)
     trials = first_pass(search, lambda trial: replace(VALID, failover_seconds=0.1))
@@ -184,6 +195,7 @@ def test_the_first_run_already_outlasts_the_measured_failover(tmp_path):
     assert not any(run.contradiction for run in search.state.runs)
 
 
+@pytest.mark.long
 def test_a_failover_that_was_measured_not_to_come_is_not_awaited_again(tmp_path):
     search = measured_search(tmp_path, no_failover_within_seconds=45)
     assert isolations_in(first_pass(search, lambda trial: replace(VALID, seconds_without_failover=26))) == [26, 4]
@@ -228,6 +240,7 @@ def contradictions_in(search):
     return [run.contradiction for run in search.state.runs if run.contradiction]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("times", "instead"),
     [({"failover_seconds": 2}, "instead of 2 s"), ({"no_failover_within_seconds": 3}, "although none was measured")],
@@ -241,6 +254,7 @@ def test_a_slower_failover_is_reported_once_and_makes_later_faults_longer(tmp_pa
     assert isolations_in(trials) == [26, 42]
 
 
+@pytest.mark.long
 def test_after_a_missing_failover_faults_of_the_leader_begin_later_and_last_longer(tmp_path):
     search = measured_search(tmp_path, failover_seconds=0.1)
     search.record(search.next_trial(), replace(VALID, seconds_without_failover=26))
@@ -249,6 +263,7 @@ def test_after_a_missing_failover_faults_of_the_leader_begin_later_and_last_long
     assert options_by_pattern["a follower is isolated silently"]["at_seconds"] == [4]
 
 
+@pytest.mark.long
 def test_a_failover_that_is_missing_twice_is_no_longer_awaited(tmp_path):
     def outcome_of(trial):
         _, options = trial.choice.named_faults[0] if trial.choice.faults else ("", {})
@@ -263,6 +278,7 @@ def test_a_failover_that_is_missing_twice_is_no_longer_awaited(tmp_path):
     ]
 
 
+@pytest.mark.long
 def test_a_slow_recovery_makes_later_runs_wait_longer(tmp_path):
     search = measured_search(tmp_path, restart_seconds=2)
     trials = first_pass(search, lambda trial: replace(VALID, recovery_seconds=40.0))

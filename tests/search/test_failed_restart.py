@@ -26,7 +26,7 @@ from tests.support.search_runs import (
 from tests.support.start_lines import describe_operated_store
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("after", "target", "left", "open_kinds"),
     [
@@ -59,7 +59,7 @@ def finished_search(path: Path, *tests: GuaranteeTest, **keys: Any) -> Search:
     return search
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("target", "keys", "untested"),
     [
@@ -85,7 +85,7 @@ def test_a_search_is_unknown_unless_the_user_has_left_those_faults_out(
         assert "(sealed)" in reason and "`faults: [partition, pause]`" in reason
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("rule", "exit_code"), [(TRACKED_FILES, 2), (DECIDED, 2), (REACHED_DATA, 0)])
 @pytest.mark.usefixtures("no_required_kinds")
 def test_a_search_is_unknown_if_no_run_could_decide_a_kind_of_fault(rule: HeldRule, exit_code: int) -> None:

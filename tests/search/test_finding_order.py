@@ -64,6 +64,7 @@ def groups_of(sightings):
     return [sorted((member.folder, repr(member.damage)) for member in members) for members in group(sightings)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_every_order_of_the_runs_gives_the_same_findings(seed):
     rng = random.Random(seed)

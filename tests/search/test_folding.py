@@ -86,7 +86,7 @@ def test_a_search_has_the_same_results_whether_or_not_it_is_folded_each_night(sh
     assert len(folded.sightings) <= 0.7 * len(whole.sightings)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ten_thousand_runs_take_neither_space_nor_time_from_a_night():
     state, rng = SearchState(fingerprint="", seed=1), random.Random(1)
     for _ in range(10_000):

@@ -64,6 +64,7 @@ def ended(state):
 # ---- Looking for findings
 
 
+@pytest.mark.slow
 def test_a_system_has_no_points_until_it_has_written_a_file():
     search, _ = search_of()
     assert list(search.trials())
@@ -71,6 +72,7 @@ def test_a_system_has_no_points_until_it_has_written_a_file():
     assert not list(search.trials())
 
 
+@pytest.mark.slow
 def test_the_reason_why_a_cluster_has_no_points():
     assert search_of(cluster="simulated")[0].why_unavailable(0) == snapshot(
         "a simulated cluster has no crash points: use `cluster: local`"
@@ -78,6 +80,7 @@ def test_the_reason_why_a_cluster_has_no_points():
     assert search_of(faults="partition")[0].why_unavailable(0) is None  # the campaign does not ask for them
 
 
+@pytest.mark.slow
 def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
     search, _ = search_of()
     first = next(search.trials())
@@ -90,6 +93,7 @@ def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
     assert second.choice.seed != first.choice.seed
 
 
+@pytest.mark.long
 def test_the_kinds_of_run_take_turns():
     search, _ = search_of()
     names = []
@@ -99,6 +103,7 @@ def test_the_kinds_of_run_take_turns():
     assert names == [ALONE, ALONE_POWER, ONE, ALONE, ALONE, STOPS, ALL, ONE, ALL_POWER, ALONE]
 
 
+@pytest.mark.slow
 def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_share():
     search, state = search_of()
     record(search, ALONE, seen=[A.point])
@@ -129,6 +134,7 @@ def avoided_by(search, state, name):
     return next(search.trials()).choice.faults[0]["kill"]["trigger"].get("avoided")
 
 
+@pytest.mark.slow
 def test_later_runs_avoid_a_point_that_breaks_the_start_and_try_the_others():
     search, state = search_of()
     record(search, ALONE, failed_start(A), tried=[A])
@@ -242,6 +248,7 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     )
 
 
+@pytest.mark.slow
 def test_missed_points_are_preferred_after_five_runs():
     search, _ = search_of()
     for _ in range(5):
@@ -250,6 +257,7 @@ def test_missed_points_are_preferred_after_five_runs():
     assert next(search.trials()).choice.faults[0]["kill"]["trigger"]["preferred"] == [B.point]
 
 
+@pytest.mark.slow
 def test_power_losses_leave_partly_written_files_until_that_has_a_finding():
     _, state = search_of()
     learned = Learned(changes_files=True, values={"register": {"8-kib": "accepted", "1-kib": "accepted"}})

@@ -20,7 +20,7 @@ from tests.search.test_real_search import (  # noqa: F401
     search_of,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 SURVIVES = "leader_role: leader\nsurvives: [clock, corrupt, upgrade: {to: {size: 2}}]\n"
 

@@ -22,7 +22,7 @@ from tests.search.test_real_search import (  # noqa: F401
 )
 from tests.support.staged_runs import RECOVERY
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def targets_of(case):

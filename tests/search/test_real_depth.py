@@ -49,6 +49,7 @@ def named(cases, name):
     return [case for case in cases if case.nemesis.name == name]
 
 
+@pytest.mark.long
 def test_the_first_pass_has_a_long_outage_under_load(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"))
     (case,) = named(first_pass(search), "the leader is isolated for long, then a restart")
@@ -57,12 +58,14 @@ def test_the_first_pass_has_a_long_outage_under_load(tmp_path):
     assert (restart.fault, restart.options["target"]) == ("kill", "all")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("methods", "workload"), [("read write add remove", "set"), ("read write", "register")])
 def test_a_damaged_file_is_tried_with_a_set_if_there_is_one(tmp_path, methods, workload):
     search = search_of(describe(tmp_path, methods, "survives: [corrupt]\n"))
     assert named(first_pass(search), "a file has flipped bits")[-1].workload.name == workload
 
 
+@pytest.mark.long
 def test_the_first_pass_uses_every_ordinary_fault_between_replicas_and_on_followers(tmp_path):
     choices = [choice for case in first_pass(search_of(describe(tmp_path))) for _, choice in faults_of(case)]
     between = {choice.fault for choice in choices if choice.options.get("links") == "replicas"}
@@ -74,6 +77,7 @@ def test_the_first_pass_uses_every_ordinary_fault_between_replicas_and_on_follow
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("failover_seconds", "longest_ms"), [(0.01, 400), (3, 2400), (60, 3200)])
 def test_latency_follows_the_failover_time(tmp_path, failover_seconds, longest_ms):
     search = search_of(describe(tmp_path))
@@ -83,6 +87,7 @@ def test_latency_follows_the_failover_time(tmp_path, failover_seconds, longest_m
     assert max(choice.options["latency_ms"] for _, choice in faults_of(case)) == longest_ms
 
 
+@pytest.mark.long
 def test_only_accepted_values_are_written_and_they_come_last(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"), workloads=["register", "set"])
     cases = first_pass(search)
@@ -92,6 +97,7 @@ def test_only_accepted_values_are_written_and_they_come_last(tmp_path):
     assert {*cases[-1].workload.options["value_kinds"]} == {"unicode", "1-kib"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("acceptance", [{}, {"unicode": "undecided"}])
 def test_a_test_of_values_that_decides_nothing_is_repeated_once_for_longer(tmp_path, acceptance):
     search, seconds = search_of(describe(tmp_path)), []
@@ -101,6 +107,7 @@ def test_a_test_of_values_that_decides_nothing_is_repeated_once_for_longer(tmp_p
     assert seconds == [3, 12]
 
 
+@pytest.mark.long
 def test_a_value_that_crashes_a_healthy_replica_becomes_a_finding(tmp_path):
     search, crash = after_first_pass(describe(tmp_path), untried=""), replace(LOST, anomalies=["replica crashed"])
     search.plans[0].learned.values.clear()
@@ -109,6 +116,7 @@ def test_a_value_that_crashes_a_healthy_replica_becomes_a_finding(tmp_path):
     assert [finding.anomalies for finding in search.state.findings] == [["replica crashed"]]
 
 
+@pytest.mark.long
 def test_a_stated_fault_keeps_its_own_options(tmp_path):
     search = search_of(describe(tmp_path), faults=["partition", {"latency": {"latency_ms": 200}}])
     assert "rising latency between replicas" not in search.plans[0].pattern_names
@@ -116,6 +124,7 @@ def test_a_stated_fault_keeps_its_own_options(tmp_path):
     assert "lose-response" in search.plans[0].pattern_names
 
 
+@pytest.mark.long
 def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"), workloads=["register", "set"])
     planned = search.patterns.first_pass()
@@ -132,12 +141,14 @@ def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(
     assert fit_choice(trial.choice, search.plans[0].subject) == trial.choice
 
 
+@pytest.mark.long
 def test_a_campaign_that_chooses_its_values_keeps_them(tmp_path):
     search = search_of(describe(tmp_path), workloads={"register": {"odd_values": 0}})
     assert not list(search.patterns.value_tests())
     assert not any("value_kinds" in case.workload.options for case in first_pass(search))
 
 
+@pytest.mark.long
 def test_a_run_with_stages_and_values_is_resumed_and_reduced(tmp_path):
     search = search_of(describe(tmp_path), faults="kill")
     search.plans[0].learned.values["register"] = ACCEPTANCE
@@ -225,12 +236,14 @@ def test_a_cluster_is_overwhelmed_only_if_writes_are_slow_everywhere_before_any_
     assert is_overwhelmed(writes, 2 * SECOND, timeout_seconds=2) == expected
 
 
+@pytest.mark.long
 def test_later_runs_have_fewer_clients_once_the_cluster_was_overwhelmed(tmp_path):
     search = search_of(describe(tmp_path))
     search.record(search.next_trial(), replace(VALID, is_overloaded=True))
     assert {case.clients.concurrency for case in first_pass(search)} == {10}
 
 
+@pytest.mark.long
 def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tmp_path):
     plan = search_of(describe(tmp_path)).plans[0]
     plan.learned.values["register"] = {"unicode": "accepted", "64-kib": "refused"}
@@ -240,6 +253,7 @@ def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tm
     assert sentence.startswith("mine acknowledged large integers, but never returned them unchanged")
 
 
+@pytest.mark.long
 def test_a_resumed_test_of_values_still_checks_no_model(tmp_path):
     (plan,) = search_of(describe(tmp_path, "read write role")).plans
     choice = plan.with_all_values("register")

@@ -19,7 +19,7 @@ from rashomon.search.real.findings import known_damage
 from rashomon.search.real.trials import RunOutcome, Trial
 from tests.search.test_real_search import can_lose_power, describe, search_of  # noqa: F401
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def damage(anomaly, *faults, cause="", all_down=False, is_confirmed=True):

@@ -30,7 +30,7 @@ from tests.search.test_real_search import (  # noqa: F401
 )
 from tests.support.search_runs import subjects_of
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 PATTERN_COUNT = len(POSSIBLE_PATTERNS)
 SURVIVES = """leader_role: leader

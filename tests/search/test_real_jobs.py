@@ -31,6 +31,7 @@ STALL = RunOutcome("violation", "stalled", "folder", ["no progress"])
 PROVED = replace(LOST, order_anomalies=["lost write"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("together", "alone", "runs", "anomalies"),
     [
@@ -81,6 +82,7 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
     assert result.exit_code == (1 if anomalies else 0)
 
 
+@pytest.mark.long
 def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
     search = search_of(describe(tmp_path))
     started = []
@@ -101,6 +103,7 @@ def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):
     assert {(trial.choice.has_limits, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_required_kinds")
 def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed(tmp_path):
     search = after_first_pass(describe(tmp_path))
@@ -111,6 +114,7 @@ def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed
     assert Search([search.plans[0].subject], search.state).next_trial() == stalled
 
 
+@pytest.mark.long
 def test_a_repetition_that_fails_to_start_does_not_clear_a_stall(tmp_path):
     search = after_first_pass(describe(tmp_path))
     trial = search.next_trial()
@@ -122,6 +126,7 @@ def test_a_repetition_that_fails_to_start_does_not_clear_a_stall(tmp_path):
 OVERLOADED = RunOutcome("unknown", "overloaded", "folder", is_overloaded=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("last", "verdict"), [(VALID, "valid"), (OVERLOADED, "unknown")])
 @pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_whose_clients_were_overloaded_is_repeated_with_fewer(tmp_path, last, verdict):
@@ -137,12 +142,14 @@ def test_a_run_whose_clients_were_overloaded_is_repeated_with_fewer(tmp_path, la
     assert search.outcome().verdict == verdict
 
 
+@pytest.mark.long
 def test_a_stated_number_of_clients_is_kept(tmp_path):
     search = search_of(describe(tmp_path), clients={"concurrency": 30})
     search.record(search.next_trial(), OVERLOADED)
     assert not search.confirmations.pending
 
 
+@pytest.mark.long
 def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path):
     def mixes_keys(concurrency):
         search = search_of(describe(tmp_path), clients={"concurrency": concurrency})
@@ -167,6 +174,7 @@ def explore_with_workers(tmp_path, monkeypatch, execute_in_worker, runs):
 ANNOUNCEMENT = RunReport("violation", (CheckResult("linearizable", "violation", "gone"),))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_interrupted", [False, True])
 @pytest.mark.parametrize("error", [WorkersLost("no workers"), BadInput("another version"), RemoteCallFailed("died")])
 def test_a_violation_is_not_forgotten_if_its_worker_is_lost(tmp_path, monkeypatch, error, is_interrupted):
@@ -181,6 +189,7 @@ def test_a_violation_is_not_forgotten_if_its_worker_is_lost(tmp_path, monkeypatc
     assert "failed after its violation" in document["runs"][1]["reason"]
 
 
+@pytest.mark.long
 def test_an_error_in_one_run_does_not_discard_the_violation_of_another(tmp_path, monkeypatch):
     both_running = threading.Barrier(2, timeout=60)
     has_ended = threading.Event()
@@ -198,6 +207,7 @@ def test_an_error_in_one_run_does_not_discard_the_violation_of_another(tmp_path,
     assert "cannot start a process" in document["error"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("reports", "returned", "is_damaged"),
     [

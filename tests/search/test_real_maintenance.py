@@ -19,6 +19,7 @@ pytestmark = pytest.mark.slow
 KEYS = "leader_role: leader\nmaintenance: {compact: {run: compact}}\nsearch_options: {size: 5}\n"
 
 
+@pytest.mark.long
 def test_maintenance_begins_after_the_opening_and_is_saved_and_reduced(tmp_path):
     (plan,) = search_of(describe(tmp_path, leader=KEYS)).plans
     runs = [run for run in plan.first_pass(["register"]) if run.choice.has_maintenance]
@@ -32,6 +33,7 @@ def test_maintenance_begins_after_the_opening_and_is_saved_and_reduced(tmp_path)
     assert plan.subject.case(choice).system.options == {"size": 5}
 
 
+@pytest.mark.long
 def test_the_campaign_decides(tmp_path):
     path = describe(tmp_path, leader=KEYS)
     (plan,) = search_of(path, systems={path.name: {"size": 1}}, maintenance=False).plans

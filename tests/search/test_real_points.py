@@ -30,7 +30,7 @@ from tests.search.test_real_search import (  # noqa: F401
 )
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 POINTS = [f"write {letter} after sync" for letter in "abcdefghijklmnop"]
 

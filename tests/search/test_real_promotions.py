@@ -10,7 +10,7 @@ from rashomon.search.real.estimate import predict_trials
 from rashomon.search.real.playbook import PROMOTIONS
 from tests.search.test_real_search import can_lose_power, describe, search_of  # noqa: F401
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 KEYS = "leader_role: leader\npromote: up\n"
 

@@ -164,6 +164,7 @@ def isolation_of_primary(writers, loses):
     return run.guarantees()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("writers", "reasons"),
     [
@@ -178,6 +179,7 @@ def test_the_repeat_of_a_loss_in_a_failover_needs_a_failover(writers, reasons):
     assert list(earlier.inconclusive_by_reason) == reasons
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("writers", "reasons"),
     [(["n1"], ["the faults met no write at another replica, unlike those of the finding"]), (["n2"], [])],
@@ -308,6 +310,7 @@ def repeats_until_confirmed(repetitions):
     return earlier.attempts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("repetitions", range(REPETITIONS + 1))
 def test_an_unfixed_bug_that_shows_in_two_of_five_runs_passes_in_at_most_5_percent_of_the_attempts(repetitions):
     """The calculation is exact. A budget can end after any number of repetitions."""

@@ -31,7 +31,7 @@ from tests.search.test_real_search import (  # noqa: F401
 )
 from tests.support.search_runs import no_required_kinds, subjects_of  # noqa: F401
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_required_kinds")]
+pytestmark = pytest.mark.usefixtures("no_required_kinds")
 
 CAMPAIGN = "systems: mine.yaml\nworkloads: register\nfaults: {%s}\n"
 
@@ -65,7 +65,7 @@ def edit_state(edit):
     path.write_text(json.dumps(state))
 
 
-@pytest.mark.smoke
+@pytest.mark.long
 def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, tmp_path, monkeypatch):
     (failed,), document, _ = explore(LOST)
     assert (document["exit_code"], document["verdict"]) == (1, "violation")
@@ -97,6 +97,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert [trial.purpose for trial in explore(VALID, "--seed", "1")[0]] == ["shape"]
 
 
+@pytest.mark.long
 def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(explore):
     explore(LOST)
     Path("serve.sh").write_text("sleep 600")
@@ -119,6 +120,7 @@ def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(e
     assert "fixed" not in output
 
 
+@pytest.mark.long
 def test_a_fix_is_confirmed_before_the_remaining_findings_are_repeated(explore):
     explore(LOST)
     explore(LOST, "--runs", "7")
@@ -131,6 +133,7 @@ def test_a_fix_is_confirmed_before_the_remaining_findings_are_repeated(explore):
     assert "Earlier finding 2 (lost write) no longer counts" in output
 
 
+@pytest.mark.long
 def test_a_new_seed_dismisses_the_earlier_findings_for_good(explore):
     explore(LOST)
     Path("serve.sh").write_text("sleep 600")
@@ -142,6 +145,7 @@ def test_a_new_seed_dismisses_the_earlier_findings_for_good(explore):
     assert explore(VALID)[1]["exit_code"] == 0
 
 
+@pytest.mark.long
 def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explore):
     Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
     stale = replace(LOST, anomalies=["stale read"])
@@ -150,6 +154,7 @@ def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explo
     assert document["findings"][0]["best"]["tried"] == 4
 
 
+@pytest.mark.long
 def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explore):
     Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\nfaults: [partition, pause]\n")
     explore(LOST)
@@ -159,6 +164,7 @@ def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explor
     assert document["exit_code"] == 1 and "still counts" in output
 
 
+@pytest.mark.long
 def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore):
     explore(LOST)
     Path("serve.sh").write_text("sleep 600")
@@ -168,6 +174,7 @@ def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore
     assert document["exit_code"] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "files", "changed", "is_noticed"),
     [
@@ -191,7 +198,6 @@ def test_a_search_with_guessed_programs_keeps_its_findings(explore, name, files,
     assert len(document["earlier_findings" if is_noticed else "findings"]) == 1
 
 
-@pytest.mark.smoke
 def test_a_fault_that_the_campaign_no_longer_allows_is_not_repeated(explore):
     explore(LOST)
     Path("plan.yaml").write_text(CAMPAIGN % "pause: {}")
@@ -200,6 +206,7 @@ def test_a_fault_that_the_campaign_no_longer_allows_is_not_repeated(explore):
     assert "the campaign has changed" in output and "1 earlier finding is not tried again" in output
 
 
+@pytest.mark.long
 def test_a_search_with_the_old_fingerprint_resumes(explore):
     explore(VALID)
     (subject,) = subjects_of(Path("plan.yaml"))
@@ -216,6 +223,7 @@ def test_a_search_with_the_old_fingerprint_resumes(explore):
     assert "resuming after 2 runs" in explore(VALID)[2]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("script", ["sleep 60", "sleep 600"], ids=["same system", "changed system"])
 def test_a_search_that_is_in_use_is_left_alone_and_keeps_its_finding(explore, script):
     directory = Path(explore(LOST)[1]["directory"])
@@ -228,6 +236,7 @@ def test_a_search_that_is_in_use_is_left_alone_and_keeps_its_finding(explore, sc
     assert explore(VALID)[1]["exit_code"] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", [{"runs": None}, {"format": 99}])
 def test_an_unreadable_search_fails_each_night_until_it_is_deleted(explore, change):
     directory = explore(LOST)[1]["directory"]
@@ -239,6 +248,7 @@ def test_an_unreadable_search_fails_each_night_until_it_is_deleted(explore, chan
     assert explore(VALID)[1]["exit_code"] == 0
 
 
+@pytest.mark.long
 def test_a_search_with_a_foreign_run_hands_its_findings_on(explore):
     explore(LOST)
     edit_state(lambda state: state["runs"][0].update(subject=7))
@@ -246,6 +256,7 @@ def test_a_search_with_a_foreign_run_hands_its_findings_on(explore):
     assert (trials[0].purpose, document["exit_code"]) == ("recheck", 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "change",
     [
@@ -270,6 +281,7 @@ def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "campaign",
     [
@@ -295,6 +307,7 @@ def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
             ].case(saved)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "keys",
     [
@@ -313,6 +326,7 @@ def test_every_planned_run_can_be_resumed(tmp_path, keys):
     assert [trial.words for trial in trials if fit_choice(trial.choice, search.subjects[0]) is None] == []
 
 
+@pytest.mark.long
 def test_a_finding_keeps_its_cause_if_only_the_search_was_cached(explore):
     explore(LOST)
     edit_state(lambda state: state["findings"][0].update(headline="lost write: n2 took over without it"))

@@ -106,6 +106,7 @@ def faults_of(case):
     return [(stream, choice) for stream in case.nemesis.streams for choice in stream.choices]
 
 
+@pytest.mark.long
 def test_without_a_leader_any_replica_is_hit_and_without_interception_no_power_fails(tmp_path, monkeypatch):
     monkeypatch.setattr("rashomon.harness.clusters.capabilities.why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path, "read write", leader=""))
@@ -113,6 +114,7 @@ def test_without_a_leader_any_replica_is_hit_and_without_interception_no_power_f
     assert search.case_of(search.next_trial()).nemesis.name == snapshot("a replica is isolated")
 
 
+@pytest.mark.long
 def test_settings_of_the_campaign_are_not_randomized(tmp_path):
     stated = {
         "faults": [
@@ -139,7 +141,6 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
     assert {fault_options["block"] for fault, fault_options in options if fault == "partition"} == {"refuse"}
 
 
-@pytest.mark.smoke
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
     done = play(search_of(describe(tmp_path), faults=faults), lambda case: VALID, 20)
@@ -149,6 +150,7 @@ def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_pa
         assert (case.replicas, seconds) == (3, {"kill": 0.3, "pause": 1}[fault])
 
 
+@pytest.mark.long
 def test_own_faults_keep_their_times_and_replicas_and_each_variant_is_run(tmp_path):
     faults = [{"kill": {"target": "n5", "at_seconds": [seconds]}} for seconds in (30, 40)]
     workloads = [{"register": {"read": 1}}, {"register": {"read": 2}}]
@@ -159,6 +161,7 @@ def test_own_faults_keep_their_times_and_replicas_and_each_variant_is_run(tmp_pa
     assert {case.workload.options["read"] for case in cases} == {1, 2}
 
 
+@pytest.mark.long
 def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path):
     search = after_first_pass(describe(tmp_path, "read write enqueue dequeue role"))
     failed = RunOutcome("failed", "no space", "folder")
@@ -172,6 +175,7 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     assert search.state.findings[0].reduction.rejected == []
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_required_kinds")
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
@@ -186,6 +190,7 @@ def test_each_system_needs_valid_runs(tmp_path):
     assert search.outcome().exit_code == 0
 
 
+@pytest.mark.long
 def test_only_selects_workloads_and_faults_of_a_campaign_of_any_name(tmp_path):
     describe(tmp_path, "read write append role")
     (tmp_path / "my plän.yaml").write_text(
@@ -200,6 +205,7 @@ def test_only_selects_workloads_and_faults_of_a_campaign_of_any_name(tmp_path):
     assert "partition" not in printed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("methods", "workloads"),
     [
@@ -217,6 +223,7 @@ def test_each_method_gets_one_meaning(tmp_path, methods, workloads):
     assert list(search_of(path).plans[0].subject.workloads) == workloads
 
 
+@pytest.mark.long
 def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_runs(tmp_path):
     search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
     done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, OPENING + 6)
@@ -227,6 +234,7 @@ def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_r
     assert (len(search.state.findings), search.outcome().exit_code) == (1, 1)
 
 
+@pytest.mark.long
 def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is_resumed(tmp_path):
     search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
     idle = RunOutcome("unknown", "no enqueue succeeded", "folder", set_aside="operations")
@@ -238,6 +246,7 @@ def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is
     )
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_that_could_not_be_checked_decides_only_its_own_invocation(tmp_path):
     search, outcomes = search_of(describe(tmp_path)), iter([VALID, RunOutcome("unknown", "too slow", "folder"), VALID])
@@ -250,6 +259,7 @@ def test_a_run_that_could_not_be_checked_decides_only_its_own_invocation(tmp_pat
     )
 
 
+@pytest.mark.long
 def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
     def system(case):
         cuts = [choice.for_seconds for _, choice in faults_of(case) if choice.fault == "partition"]
@@ -269,6 +279,7 @@ def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
     assert all(system(case) == LOST and case.expect == "violation" for case in cases)
 
 
+@pytest.mark.long
 def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
     search, outcomes = after_first_pass(describe(tmp_path)), iter([LOST])
     done = play(search, lambda case: next(outcomes, VALID), 8)
@@ -279,6 +290,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
     assert load_campaign(campaign_path(tmp_path, 0))[0].seed == done[0][1].seed
 
 
+@pytest.mark.long
 def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     stale = RunOutcome("violation", "old", "folder", ["stale read"])
     search = after_first_pass(describe(tmp_path))
@@ -286,6 +298,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     assert search.state.findings[0].reduction.rejected == ["without partition"]
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_required_kinds")
 def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
@@ -307,6 +320,7 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
         find_resumption(subjects_of(path), tmp_path / "results")
 
 
+@pytest.mark.long
 def test_all_smaller_versions_are_campaigns(tmp_path):
     search = search_of(describe(tmp_path))
     choices = random_choices(search.plans[0], 24)
@@ -320,6 +334,7 @@ def test_all_smaller_versions_are_campaigns(tmp_path):
     assert {"the", "without", "each", "half", "3", "4", "10", "33"} == set(changes)
 
 
+@pytest.mark.long
 def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_path):
     path = describe(tmp_path)
     (tmp_path / "mixed.yaml").write_text("cases: [{systems: raft}, {systems: [{mine.yaml: {size: 2}}]}]")

@@ -92,7 +92,7 @@ def duplicates_at_commit(faults):
     return [TWICE] * (COMMIT in faults)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_step_is_confirmed_by_a_run_without_faults_and_a_run_with_only_that_step(tmp_path):
     search = search_of(tmp_path)
     assert play(search, duplicates_at_commit, COMMIT) == [("control", 0), ("isolation", 1)]
@@ -107,7 +107,7 @@ def test_a_step_is_confirmed_by_a_run_without_faults_and_a_run_with_only_that_st
     assert not Search(subjects, new_state(subjects, 1), regressions).next_trial().absent_without_faults
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("suspect", [SELECT, None])
 def test_a_wrong_guess_is_never_saved_and_halving_finds_the_step(tmp_path, suspect):
     search = search_of(tmp_path)
@@ -121,7 +121,7 @@ def test_a_wrong_guess_is_never_saved_and_halving_finds_the_step(tmp_path, suspe
     assert search.state.findings[0].isolation.is_confirmed
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("system", "faults", "reason"),
     [
@@ -152,13 +152,14 @@ def test_a_step_that_cannot_be_isolated_is_not_named(tmp_path, system, faults, r
     assert (len(case.nemesis.streams), case.absent_without_faults) == (faults, [])
 
 
+@pytest.mark.slow
 def test_the_client_is_checked_with_as_many_replicas_as_the_search_uses(tmp_path):
     (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION)
     (subject,) = subjects_of(tmp_path / "store.yaml")
     assert subject.case_for_client_check.replicas == 3 != subject.cases[0].replicas
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):
     search = search_of(tmp_path)
     trial = search.patterns.first_pass()[0]
@@ -169,7 +170,7 @@ def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):
     assert (case.expected_anomalies, case.tolerated_anomalies) == (("lost write",), ("stale read",))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_saved_finding_expects_its_own_anomaly_and_tolerates_those_seen_with_it(tmp_path):
     search = search_of(tmp_path)
     play(search, lambda faults: [LOST, *duplicates_at_commit(faults)], COMMIT)
@@ -182,7 +183,7 @@ def test_a_saved_finding_expects_its_own_anomaly_and_tolerates_those_seen_with_i
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_without_faults_that_proves_nothing_is_repeated_with_a_light_load(tmp_path):
     search = search_of(tmp_path)
     trial = search.next_trial()
@@ -195,8 +196,7 @@ def test_a_run_without_faults_that_proves_nothing_is_repeated_with_a_light_load(
     assert control.choice.load.rate_per_second * control.choice.seconds == 300
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
+@pytest.mark.long
 def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
     search = search_of(tmp_path)
     play(search, duplicates_at_commit, runs=2)
@@ -217,7 +217,7 @@ def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
     assert search.state.findings[0].best.choice.faults == [COMMIT]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("key", "resends"), [("{request_id}", True), ("request_id", False)])
 def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, resends: bool) -> None:
     assert next(search_of(tmp_path, key).targeted_trials()).choice.load.resend is resends
@@ -237,6 +237,7 @@ def injection(is_effective=True):
     ]
 
 
+@pytest.mark.slow
 def test_the_timing_suggests_the_step_that_hit_a_request_or_followed_it(tmp_path):
     def step(number, *failed):
         return {
@@ -258,6 +259,7 @@ def test_the_timing_suggests_the_step_that_hit_a_request_or_followed_it(tmp_path
     assert name_confirmed_step(spec, checks, history) == checks
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("absent", "is_effective", "evident_at", "is_named"),
     [([TWICE], True, 90, True), ([], True, 90, False), ([TWICE], False, 90, False), ([TWICE], True, 5, False)],
@@ -272,6 +274,7 @@ def test_only_a_confirmed_step_is_named(tmp_path, absent, is_effective, evident_
     assert [finding.sentence for finding in check.findings] == (named if is_named else ["Lost.", "Twice.\nFact."])
 
 
+@pytest.mark.slow
 def test_a_step_is_named_if_its_clean_stop_had_to_kill(tmp_path):
     step = {"process": "harness", "f": "request step", "value": "it was lost", "stream": 0, "began": 10, "time": 50}
     restart = [{**event, "fault": "restart"} for event in injection(is_effective=False)]
@@ -282,6 +285,7 @@ def test_a_step_is_named_if_its_clean_stop_had_to_kill(tmp_path):
     assert "it was lost" in check.findings[0].sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("acknowledged", "cause"),
     [
@@ -312,7 +316,7 @@ def test_a_kill_follows_the_acknowledgment_only_if_the_lost_record_was_acknowled
     assert check.findings[0].sentence == f"The order was acknowledged but lost: {cause}."
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("do_replicas_talk", [False, True])
 def test_the_watched_request_decides_the_fault_patterns_of_an_application(
     tmp_path: Path, do_replicas_talk: bool
@@ -358,6 +362,7 @@ def test_steps_in_words() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faults", "problem"),
     [
@@ -374,7 +379,7 @@ def test_a_wrong_step_is_rejected(tmp_path: Path, faults: list[Any], problem: st
         parse_campaign({"systems": "shop.yaml", "faults": {"steps": faults}}, tmp_path / "steps.yaml")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("image", "is_store"), [("ghcr.io/shopify/toxiproxy:2.13.0", True), ("postgres", False)])
 def test_a_store_behind_its_own_toxiproxy_is_no_application(tmp_path: Path, image: str, is_store: bool) -> None:
     services = {"store": {"image": "a", "deploy": {"replicas": 3}}, "other": {"image": image}}

@@ -93,6 +93,7 @@ def test_only_the_findings_that_a_run_at_points_has_discovered_are_isolated():
     assert [finding.points for finding in state.findings] == [SuspectedPoints(suspects=[[A]]), None, begun, None]
 
 
+@pytest.mark.slow
 def test_no_point_is_blamed_if_a_timer_does_the_same_damage():
     search, finding = isolating()
     choice = advance(search, LOST)
@@ -110,6 +111,7 @@ def test_a_timer_that_proves_nothing_was_not_survived(outcome):
     assert list(search.isolations()) == []
 
 
+@pytest.mark.slow
 def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
     search, finding = isolating([[A], [], [B, C]])
     advance(search, VALID)
@@ -119,16 +121,19 @@ def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
     assert list(search.isolations()) == []
 
 
+@pytest.mark.slow
 def test_the_short_run_is_longer_if_it_has_another_fault():
     search, _ = isolating(choice=choice_of(kill_at(), KILL_ALL), stage="isolation")
     assert advance(search, VALID).seconds == 17
 
 
+@pytest.mark.slow
 def test_an_isolation_gives_up_after_ten_misses():
     assert list(isolating(6 * [[A]], stage="isolation", tried=9)[0].isolations())
     assert not list(isolating(6 * [[A]], stage="isolation", tried=10)[0].isolations())
 
 
+@pytest.mark.slow
 def test_a_run_that_shows_the_finding_narrows_the_suspects_and_puts_harmless_points_last():
     search, finding = isolating([[A], [A, B]], stage="isolation")
     advance(search, VALID)
@@ -158,6 +163,7 @@ def test_the_timer_hits_the_service_of_the_likeliest_crash(replica, is_possible)
     assert bool(list(search.isolations())) == is_possible  # the store has no such service
 
 
+@pytest.mark.slow
 def test_an_isolation_keeps_the_duration_that_the_campaign_has_set():
     search, _ = isolating(keys={"duration_seconds": 12})
     assert advance(search, VALID).seconds == 12

@@ -8,7 +8,7 @@ from tests.search.test_real_resume import explore  # noqa: F401
 from tests.search.test_real_search import LOST, VALID, can_lose_power, random_choices  # noqa: F401
 from tests.support.search_runs import no_required_kinds  # noqa: F401
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_required_kinds")]
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("no_required_kinds")]
 
 
 def test_a_finding_still_counts_after_an_unrelated_change_is_reverted(explore):  # noqa: F811

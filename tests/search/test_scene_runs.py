@@ -17,6 +17,8 @@ from rashomon.search.real.runner import scene_trials
 from rashomon.search.real.search import Search
 from tests.support.search_runs import capable_machine, damage, subjects_of, violation  # noqa: F401
 
+pytestmark = pytest.mark.slow
+
 TEN_MINUTES = ExplorationBudget(minutes=10)
 
 
@@ -35,6 +37,7 @@ def search_of(path):
     return Search(subjects, new_state(subjects, 1))
 
 
+@pytest.mark.long
 def test_the_scenes_have_no_faults_and_at_most_a_tenth_of_the_time(tmp_path):
     search = search_of(describe(tmp_path))
     (trial,) = scene_trials(search, TEN_MINUTES)
@@ -43,6 +46,7 @@ def test_the_scenes_have_no_faults_and_at_most_a_tenth_of_the_time(tmp_path):
     assert case.workload.options["scene_seconds"] * OVERTIME_FACTOR == 60
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("level", "budget"),
     [
@@ -55,6 +59,7 @@ def test_a_weak_promise_or_a_small_budget_gets_no_scenes(tmp_path, level, budget
     assert not list(scene_trials(search_of(describe(tmp_path, level)), budget))
 
 
+@pytest.mark.long
 def test_each_kind_of_statement_is_a_finding_that_needs_no_repeat_and_hides_no_other(tmp_path):
     search = search_of(describe(tmp_path))
     (trial,) = scene_trials(search, TEN_MINUTES)

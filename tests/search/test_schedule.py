@@ -17,7 +17,7 @@ from tests.search.test_real_search import describe, play, search_of
 from tests.support import ROOT
 from tests.support.search_runs import capable_machine, damage, violation  # noqa: F401
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 SEARCHES = {
     "viewstore": lambda directory: search_of(ROOT / "bench/viewstore/store.yaml"),

@@ -102,6 +102,7 @@ def order_of(**situation):
     return order
 
 
+@pytest.mark.slow
 def test_the_priority_and_the_phase_of_each_source():
     assert order_of() == [
         ("confirmations.pending", "earlier results"),
@@ -136,6 +137,7 @@ def test_the_budget_ends_with_its_last_fifth(used, limit, expected):
     assert is_ending(used, limit) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "other", "situation", "every"),
     [
@@ -203,6 +205,7 @@ def finding_at_step(stage):
     )
 
 
+@pytest.mark.slow
 def test_a_new_search_begins_with_the_opening_and_later_has_randomized_runs():
     scheduler = scheduler_of(plan_of(), state_of())
     first = scheduler.next_trial()

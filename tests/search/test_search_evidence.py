@@ -19,7 +19,7 @@ from tests.search.test_real_search import (  # noqa: F401
 )
 from tests.support.staged_runs import WRITES
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def test_a_slow_system_gets_as_much_time_as_a_fast_one(tmp_path):

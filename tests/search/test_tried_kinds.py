@@ -41,6 +41,7 @@ def play_first_pass(search, without=None):
         search.record(trials[0], valid(*{*trials[0].choice.fault_kinds} - {without}))
 
 
+@pytest.mark.long
 def test_a_short_search_is_unknown_and_says_how_long_its_first_pass_is():
     search = search_of({})
     search.record(search.patterns.openings()[0], valid("network"))
@@ -55,12 +56,14 @@ def test_a_short_search_is_unknown_and_says_how_long_its_first_pass_is():
     assert int(match[2]) > 10
 
 
+@pytest.mark.long
 def test_the_first_pass_suffices():
     search = search_of({})
     play_first_pass(search)
     assert search.outcome().exit_code == 0
 
 
+@pytest.mark.long
 def test_a_kind_without_any_effect_is_not_a_matter_of_time():
     search = search_of({})
     play_first_pass(search, without="power loss")
@@ -69,6 +72,7 @@ def test_a_kind_without_any_effect_is_not_a_matter_of_time():
     assert "(missing: power loss), because no such fault took effect" in outcome.describe_exit_code()
 
 
+@pytest.mark.long
 def test_the_next_invocation_begins_with_a_kind_that_had_no_effect():
     search = search_of({})
     play_first_pass(search, without="power loss")
@@ -89,6 +93,7 @@ def test_a_fault_of_the_campaign_that_no_pattern_has_belongs_to_the_first_pass(f
     assert search.outcome().exit_code == 0
 
 
+@pytest.mark.long
 def test_replicas_that_ignore_the_signal_of_a_clean_stop_can_pass():
     search = search_of({})
     play_first_pass(search, without="restart")
@@ -97,6 +102,7 @@ def test_replicas_that_ignore_the_signal_of_a_clean_stop_can_pass():
     assert search.outcome().exit_code == 0
 
 
+@pytest.mark.long
 def test_earlier_invocations_count_and_the_saved_state_has_the_same_verdict():
     search = search_of({"faults": FAULTS})
     search.record(search.patterns.openings()[0], valid("network"))
@@ -123,6 +129,7 @@ def compared(directory, **keys):
     return search_of({"systems": {str(path): {"version": 1}}}, {"systems": {str(path): {"version": 2}}, **keys})
 
 
+@pytest.mark.long
 def test_each_compared_system_needs_its_own_faults(tmp_path):
     search = compared(tmp_path, faults="pause")
     play_first_pass(search)
@@ -130,6 +137,7 @@ def test_each_compared_system_needs_its_own_faults(tmp_path):
     assert [tally.untried_kinds for tally in search.outcome().tallies] == [[], ["pause"]]
 
 
+@pytest.mark.long
 def test_compared_systems_get_the_same_runs(tmp_path):
     search = compared(tmp_path)
     trials = [*search.patterns.first_pass(), *search.patterns.trials()]
@@ -139,6 +147,7 @@ def test_compared_systems_get_the_same_runs(tmp_path):
     assert first and first == second
 
 
+@pytest.mark.long
 def test_compared_systems_share_runs_as_a_single_system_does(tmp_path):
     runs = list(islice(predict_trials(compared(tmp_path)), 16))
     first, second = (
@@ -148,6 +157,7 @@ def test_compared_systems_share_runs_as_a_single_system_does(tmp_path):
     assert first[:5] == second[:5] == alone
 
 
+@pytest.mark.long
 def test_a_finding_is_tried_on_the_other_system_until_that_has_it_too(tmp_path):
     search = compared(tmp_path)
     found = search.patterns.openings()[0]
@@ -161,6 +171,7 @@ def test_a_finding_is_tried_on_the_other_system_until_that_has_it_too(tmp_path):
     assert not list(comparison_trials(search, 0))
 
 
+@pytest.mark.long
 def test_a_finding_is_not_tried_with_faults_that_the_other_system_need_not_survive(tmp_path):
     search = compared(tmp_path, faults="pause")
     search.record(search.patterns.openings()[0], violation(damage("lost write", "network")))

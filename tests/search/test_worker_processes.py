@@ -14,7 +14,7 @@ from rashomon.common.errors import BadInput
 from rashomon.search.executor import Caller, RemoteCallFailed
 from rashomon.search.worker_processes import WorkerProcesses
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture

@@ -130,6 +130,7 @@ def copy_of(text, directory):
     return (directory / "copy.log").read_bytes().decode("utf-8", "surrogateescape")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [300, pytest.param(4000, marks=pytest.mark.long)])
 @pytest.mark.parametrize(
     ("stated", "issued"),

@@ -36,6 +36,7 @@ def stored_files(project, name, content):
     return {path.name: path.read_text() for path in (project / "run/system").iterdir() if path.name != "store.yaml"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "content"),
     [
@@ -66,6 +67,7 @@ def test_a_file_that_could_be_guessed_from_its_hash_is_only_named(tmp_path):
     assert stored_files(tmp_path, "admin", "hunter2\n") == {"SHA256SUMS": "# no hash: admin\n"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "content"),
     [
@@ -79,12 +81,14 @@ def test_code_and_configuration_are_copied_without_their_secrets(tmp_path, name,
     assert stored_files(tmp_path, name, content) == {name: content.replace(HEX, "***")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "key"), [("material.bin", HEX), ("cluster.token", "violet-walrus")])
 def test_the_key_of_a_file_is_hidden_where_a_server_logs_it(tmp_path, name, key):
     stored_files(tmp_path, name, f"{key}\n")
     assert redact(f"loaded {key}") == "loaded ***"
 
 
+@pytest.mark.slow
 def test_a_replay_uses_the_project_and_says_what_the_copies_lack(tmp_path):
     stored_files(tmp_path, "secret.key", HEX)
     (tmp_path / "secret.key").write_text("another key")

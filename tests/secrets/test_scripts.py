@@ -163,6 +163,7 @@ ORDINARY_SCRIPTS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_a_secret_of_a_script_is_hidden_everywhere(tmp_path, script):
     script = script.format("swordfish")
@@ -194,6 +195,7 @@ def test_an_ordinary_script_has_no_secret(script):
     assert Secrets().hide_in_script(script) == script
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script",
     [

@@ -26,6 +26,7 @@ def load(tmp_path, campaign, more_keys=""):
     return load_campaign(tmp_path / "test.yaml")[0]
 
 
+@pytest.mark.slow
 def test_a_replay_takes_the_secrets_from_the_description(tmp_path):
     spec = load(tmp_path, "systems: store.yaml")
     spec.save(tmp_path / "run.yaml")
@@ -33,6 +34,7 @@ def test_a_replay_takes_the_secrets_from_the_description(tmp_path):
     assert make_system(spec.system.name, read_spec(tmp_path).system.options).option_variables["word"] == "walrus01"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "setting",
     [
@@ -46,6 +48,7 @@ def test_a_campaign_with_a_password_is_rejected(tmp_path, setting):
         load(tmp_path, f"name: test\n{setting}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault",
     [
@@ -60,12 +63,14 @@ def test_the_words_of_a_log_and_the_keys_of_a_store_are_no_passwords(tmp_path, f
     assert load(tmp_path, f"systems: store.yaml\nfaults: [{fault}]").nemesis.streams
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "value"), [("TOKEN_RING", "alpha"), ("PASS", "second")])
 def test_an_option_that_only_resembles_a_password_is_accepted(tmp_path, name, value):
     (tmp_path / "ring.yaml").write_text(DESCRIPTION.replace("mode: fast", f"{name}: none"))
     assert load(tmp_path, f"systems: {{ring.yaml: {{{name}: {value}}}}}").system.options[name] == value
 
 
+@pytest.mark.slow
 def test_a_password_in_the_settings_of_a_search_is_rejected(tmp_path):
     with pytest.raises(BadInput, match=r"store.yaml:7: every run would store the password"):
         load(tmp_path, "systems: store.yaml", "search_options: {word: walrus05}")

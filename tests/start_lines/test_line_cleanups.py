@@ -49,6 +49,7 @@ def experiments(tmp_path: Path) -> Experiments:
     return Experiments(original, [Path("/data")], new_view)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "skipped"),
     [
@@ -79,11 +80,13 @@ def test_the_locks_of_a_skipped_command_are_still_removed(experiments: Experimen
     assert experiments.find_cleanup(commands_of("rm -rf data; ./kv")).locks == {Path("/data/LOCK")}
 
 
+@pytest.mark.slow
 def test_an_ordinary_line_needs_no_experiment() -> None:
     assert not may_clean_up(commands_of("export A=1; mkdir -p data && sleep 1; ./kv"))
     assert may_clean_up(commands_of("make clean && ./kv"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("launcher", "server", "erased"),
     [

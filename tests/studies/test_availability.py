@@ -37,6 +37,7 @@ FAILURES = Failures(MONTH, 60, replicas=3, seed=1)
 # ---- generating failures and summing downtime
 
 
+@pytest.mark.slow
 def test_a_period_has_the_failures_that_mttf_and_mttr_predict() -> None:
     spans = Failures(600, 60, replicas=3, seed=1).generate_period(660_000)
     assert sum(span.seconds for span in spans) == pytest.approx(660_000)
@@ -77,6 +78,7 @@ def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replica
     assert found.total_seconds == pytest.approx(YEAR_SECONDS * 10 ** -expected[0], rel=4 * found.error + 0.001)
 
 
+@pytest.mark.slow
 def test_a_faster_repair_does_not_shorten_a_failover() -> None:
     def failover(span: Span) -> SpanResult:
         return SpanResult({"detection": 0.5} if span.is_kill else {}, 3 if span.seconds > 3 else None, False)
@@ -122,6 +124,7 @@ def test_primary_backup_waits_for_its_failure_detector() -> None:
         assert 2.8 < lost["detection"] <= sum(lost.values()) < 3.4
 
 
+@pytest.mark.slow
 def test_a_lease_adds_its_remaining_time_after_the_detection() -> None:
     variant = AvailabilityVariant("long", "leased-primary", {"lease_seconds": 4, "max_drift": 0})
     outages = [lost for lost in lost_by_each_replica(variant) if lost]
@@ -136,7 +139,7 @@ def test_two_phase_commit_waits_for_every_repair() -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_a_cold_standby_replays() -> None:
     assert not any("replay" in lost for lost in lost_by_each_replica(HOT_STANDBY))
     fast, slow = (lost_by_each_replica(COLD_STANDBY, replay_seconds) for replay_seconds in (0.1, 1.0))
@@ -210,7 +213,7 @@ def availability(arguments: str) -> Result:
     return CliRunner().invoke(main, ["availability", "--jobs", "1", *arguments.replace("@", f"{__name__}:").split()])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     result = availability("--system @Silent --system two-phase-commit --system @Crashing --failures 10")
     assert result.exit_code == 4
@@ -226,7 +229,7 @@ def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     assert {"3 replicas, each with MTTF 30 d and MTTR 60 s", "two-phase-commit", row[1]} <= texts
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_json_is_all_that_is_printed() -> None:
     result = availability("--system @Agreeing --replicas 1 --mttf 1.5h --mttr 2min --json --picture a/b.svg")
     assert result.exit_code == 0 and Path("a/b.svg").is_file()
@@ -235,7 +238,7 @@ def test_json_is_all_that_is_printed() -> None:
     assert printed["protocols"][0]["nines"] == pytest.approx(nines_by_formula(5_400, 120, 1, 1), abs=0.03)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_verify_says_where_the_method_is_wrong() -> None:
     result = availability("--system @Agreeing --system @Tiring --mttf 10min --mttr 10s --verify 20min")
     assert result.exit_code == 2

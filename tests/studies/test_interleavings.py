@@ -101,7 +101,7 @@ def test_levels_are_distinguished(start: Start) -> None:
     assert snapshot("there is no level 'repeatable read'") in wording(levels["repeatable read"].problem)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_without_the_option_there_is_one_level(start: Start) -> None:
     database = start(DATABASE, "{}")
     assert database.levels == [""]
@@ -141,8 +141,6 @@ def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
     assert {symbol for symbol, how in found.items() if how == "not tried"} == {"PMP", "G2"}
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_an_inconclusive_commit_error_leaves_the_outcome_unknown(start: Start) -> None:
     found = start(DATABASE.replace("not_done = Conflict", "")).check_level("snapshot").found
     assert found["P4"] == "unknown"

@@ -83,7 +83,7 @@ def nearest_copy(balancer: str, faults: str = "none") -> tuple[RunSpec, Simulati
     return spec, simulate(spec, statuses=False)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("balancer", "faults", "one_way_ms"),
     [("none", "none", 40), ("hardware", "none", 12), ("nearest", "none", 0), ("nearest", "nearest-dies", 12)],
@@ -97,7 +97,7 @@ def test_a_read_takes_a_round_trip_to_its_copy(balancer: str, faults: str, one_w
     assert (took_ms[-1] > 2 * 85) == (balancer == "hardware"), "only the hardware balancer sends reads to Tokyo"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_nearest_copy_is_stale_within_its_bound_and_the_origin_is_not() -> None:
     for balancer, limit_ms, is_kept in (("none", 0, True), ("nearest", 40, False), ("nearest", 150, True)):
         spec, simulated = nearest_copy(balancer)
@@ -106,7 +106,7 @@ def test_the_nearest_copy_is_stale_within_its_bound_and_the_origin_is_not() -> N
         assert not undecided and bool(findings) != is_kept, (balancer, limit_ms)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_balancer_is_sent_no_content() -> None:
     last: dict[str, Any] = {}
     spec = nearest_copy("nearest")[0].model_copy(update={"duration_seconds": 1.0})
@@ -162,7 +162,7 @@ def cost(directory: Path, *arguments: str) -> tuple[int, str]:
     return done.exit_code, " ".join(done.output.split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_command_prints_the_table_and_renders_it(tmp_path: Path) -> None:
     code, printed = cost(tmp_path / "new", "--systems", "paxos,two-phase-commit", "--ocean-ms", "50")
     assert code == 0 and "two-phase-commit 1 6 1 100.5 0 0 0.5 0.5 paxos 2 10 1.5 200.5 0 0 0.5 0.5" in printed
@@ -201,6 +201,7 @@ def test_short_timeouts_of_a_custom_protocol_do_not_change_its_figures(tmp_path:
     assert code == 0 and " 2 10 1.5 2000.5 0 0 0.5 0.5" in printed and "*" not in printed
 
 
+@pytest.mark.slow
 def test_figures_that_include_the_wait_for_a_timer_are_marked(tmp_path: Path) -> None:
     code, printed = cost(tmp_path, "--systems", f"{__name__}:Batching")
     assert code == 0 and "* 10 31.5* 190.5* 0 0 0.5 0.5" in printed
@@ -208,6 +209,7 @@ def test_figures_that_include_the_wait_for_a_timer_are_marked(tmp_path: Path) ->
     assert "write 190.5*" in (tmp_path / "cost.svg").read_text()
 
 
+@pytest.mark.slow
 def test_an_operation_that_never_succeeds_gives_no_figure(tmp_path: Path) -> None:
     code, printed = cost(tmp_path, "--systems", f"{__name__}:Batching", "--ocean-ms", "500")
     assert code == 0 and "31.5* - " in printed and snapshot("A dash means") in wording(printed)

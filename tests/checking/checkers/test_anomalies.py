@@ -43,13 +43,14 @@ def names_given() -> Iterator[tuple[str, str]]:
                     yield from ((source.name, given) for given in strings(argument))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_reported_anomaly_name_is_listed() -> None:
     given = list(names_given())
     assert len(given) > 40
     assert [entry for entry in given if entry[1] not in ANOMALIES] == []
 
 
+@pytest.mark.slow
 def test_no_anomaly_name_is_duplicated_or_unused() -> None:
     assert len(set(ANOMALIES)) == len(ANOMALIES)
     sources = "".join(file.read_text() for file in CHECKERS.rglob("*.py") if file.name != "anomalies.py")
@@ -62,6 +63,7 @@ def test_the_manual_explains_each_anomaly(name: str) -> None:
     assert name in [listed.strip() for line in names for listed in line.split(",")]
 
 
+@pytest.mark.slow
 def test_the_manual_explains_all_findings_in_transactions() -> None:
     returns = [node for node in ast.walk(ast.parse(inspect.getsource(proof_name))) if isinstance(node, ast.Return)]
     names = {*get_args(Contradiction), *(name for node in returns if node.value for name in strings(node.value))}

@@ -92,12 +92,14 @@ def case_of(directory, enqueue, dequeue, **keys):
     return parse_campaign({"systems": str(path)}, Path("test.yaml"))[0]
 
 
+@pytest.mark.slow
 def test_the_description_chooses_the_checker(tmp_path):
     assert checker_names(case_of(tmp_path, "{key}", "{key}"))[:2] == ("linearizable", "queue")
     relaxed = case_of(tmp_path, "{key}", "{key}", delivery="at-least-once")
     assert checker_names(relaxed)[:2] == ("at-least-once", "availability")
 
 
+@pytest.mark.slow
 def test_a_queue_with_a_fixed_name_is_shared_and_keeps_a_backlog(tmp_path):
     workload = make_workload(case_of(tmp_path, "jobs", "jobs", delivery="at-least-once").model_copy(update={"seed": 4}))
     memory = {}
@@ -117,6 +119,7 @@ def test_a_fixed_name_needs_both_operations_and_a_cluster_of_its_own(tmp_path):
         case_of(tmp_path, "jobs", "jobs", run="", addresses=["localhost:1"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("weights", "functions"), [({}, {"enqueue"}), ({"dequeue": 2}, {"enqueue", "dequeue"})])
 def test_dequeues_pause_near_a_fault_unless_the_mix_is_stated(tmp_path, weights, functions):
     case = case_of(tmp_path, "jobs", "jobs", delivery="at-least-once").model_copy(update={"seed": 1})

@@ -34,6 +34,7 @@ def check(*transactions: Steps) -> CheckResult:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accounts", [(None, None), ([-5], [5]), (-5, 5)])
 def test_a_total_of_zero_is_valid(accounts: tuple[Any, Any]) -> None:
     assert check(TRANSFER, audit(*accounts)).verdict == "valid"
@@ -51,6 +52,7 @@ def test_half_a_transfer_is_shown_with_that_transfer() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_wrong_total_that_no_transfer_explains_is_a_violation() -> None:
     result = check(TRANSFER, audit([-5], [5, 7]))
     assert result.verdict == "violation"
@@ -59,6 +61,7 @@ def test_a_wrong_total_that_no_transfer_explains_is_a_violation() -> None:
     assert not finding.minimal
 
 
+@pytest.mark.slow
 def test_transfers_without_an_audit_prove_nothing() -> None:
     result = check(TRANSFER)
     assert (result.verdict, result.sentence) == ("unknown", snapshot("no transaction read all accounts"))

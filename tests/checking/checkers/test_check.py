@@ -55,6 +55,7 @@ def rashomon(*arguments: str | Path) -> Result:
     return CliRunner().invoke(main, [str(argument) for argument in arguments])
 
 
+@pytest.mark.slow
 def test_a_plain_list_is_checked() -> None:
     assert check(FRESH, "register").verdict == "valid"
     result = check(STALE, Register())
@@ -129,6 +130,7 @@ class Scalar:
         return self.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "same", "another"),
     [
@@ -236,13 +238,14 @@ def test_input_that_does_not_fit_the_model_is_reported(history: Any, model: Any,
         check(history, model)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_class_is_a_model_if_it_needs_no_arguments() -> None:
     assert check(STALE, Register).verdict == "violation"
     assert check(operations(("read", None, 7)), Register, initial=7).verdict == "valid"
     assert check(operations(("bid", 3, True), ("bid", 2, True)), models.Auction).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_an_initial_value() -> None:
     history = operations(("read", None, 0), ("cas", [0, 1], True))
     assert check(history).verdict == "unknown"
@@ -255,6 +258,7 @@ def test_an_initial_value() -> None:
         check(operations(("add", 1, None)), "counter", initial=0)
 
 
+@pytest.mark.slow
 def test_a_missing_key_of_porcupine_holds_the_empty_string(tmp_path: Path) -> None:
     log = tmp_path / "c.txt"
     log.write_text(
@@ -265,7 +269,7 @@ def test_a_missing_key_of_porcupine_holds_the_empty_string(tmp_path: Path) -> No
     assert check(log, "kv", initial="x").verdict == "violation"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_user_defined_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     history = operations(("bid", 3, True), ("bid", 2, False), ("bid", 5, True))
     assert check(history, "tests.support.models:Auction").verdict == "valid"
@@ -285,7 +289,7 @@ def test_a_user_defined_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     assert snapshot("cannot import model 'broken_models:Auction' (ZeroDivisionError") in wording(completed.stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
@@ -331,6 +335,7 @@ def test_progress_is_one_line_on_a_terminal_only() -> None:
         assert bool(shown) is is_terminal
 
 
+@pytest.mark.slow
 def test_a_check_can_be_cancelled_while_it_reads(tmp_path: Path) -> None:
     (tmp_path / "writes.csv").write_text(
         "f,value,call,return\n" + "".join(f"write,{number},{number},{number}\n" for number in range(9_000))
@@ -375,6 +380,7 @@ def test_a_broken_model_gives_a_message_and_no_verdict(model: Model, message: st
     assert "\n" not in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_slow_step_is_stopped_in_time() -> None:
     history = [{**row, "call": 0} for row in operations(*[("bid", number, None) for number in range(12)])]
     for number, row in enumerate(history):
@@ -389,6 +395,7 @@ def test_builtin_models_are_not_guarded() -> None:
     assert guard_model(models.Auction()).name == "auction"
 
 
+@pytest.mark.slow
 def test_a_crash_of_the_checker_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     def crash(*arguments: object) -> None:
         raise RuntimeError("boom")
@@ -399,6 +406,7 @@ def test_a_crash_of_the_checker_is_unknown(monkeypatch: pytest.MonkeyPatch) -> N
     assert "RuntimeError: boom" in result.sentence
 
 
+@pytest.mark.slow
 def test_operations_are_placed_in_their_file(tmp_path: Path) -> None:
     log = tmp_path / "etcd.log"
     log.write_text("something else\n" + ETCD.format(0, "invoke", "read", "nil") + ETCD.format(1, "invoke", "cas", "5"))
@@ -410,6 +418,7 @@ def test_operations_are_placed_in_their_file(tmp_path: Path) -> None:
         check(table, "register")
 
 
+@pytest.mark.slow
 def test_the_command_on_a_table_of_three_lines(tmp_path: Path) -> None:
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,4,2,3\n")
@@ -422,6 +431,7 @@ def test_the_command_on_a_table_of_three_lines(tmp_path: Path) -> None:
     assert rashomon("check", table).exit_code == 0
 
 
+@pytest.mark.slow
 def test_a_finding_is_rendered_as_bars(tmp_path: Path) -> None:
     table = tmp_path / "operations.csv"
     table.write_text(
@@ -436,6 +446,7 @@ def test_a_finding_is_rendered_as_bars(tmp_path: Path) -> None:
     assert rendered[2].endswith("600.000 - 601.000 s")
 
 
+@pytest.mark.slow
 def test_the_verdict_alone(tmp_path: Path) -> None:
     result = check(STALE, "register", verdict_only=True)
     assert (result.verdict, result.findings) == ("violation", [])
@@ -447,6 +458,7 @@ def test_the_verdict_alone(tmp_path: Path) -> None:
     assert json.loads(completed.stdout)[0]["findings"] == []
 
 
+@pytest.mark.slow
 def test_bars_of_operations_that_never_returned_or_took_no_time() -> None:
     never = {"process": "a", "f": "write", "key": "k", "value": "x" * 50, "type": "info", "call": 5, "return": None}
     instant = {"process": 1, "f": "read", "key": "k", "value": None, "result": 1, "type": "ok", "call": 7, "return": 7}
@@ -460,6 +472,7 @@ def test_bars_of_operations_that_never_returned_or_took_no_time() -> None:
     assert len({len(line) for line in render_bars(many)}) == 1
 
 
+@pytest.mark.slow
 def test_the_command_on_edn_and_with_json(tmp_path: Path) -> None:
     history = tmp_path / "history.edn"
     history.write_text(
@@ -509,6 +522,7 @@ def piped(text: bytes) -> Iterator[int]:
         os.close(out)
 
 
+@pytest.mark.slow
 def test_a_history_comes_through_a_pipe() -> None:
     with piped(TABLE) as out:
         completed = rashomon("check", f"/dev/fd/{out}")
@@ -518,6 +532,7 @@ def test_a_history_comes_through_a_pipe() -> None:
         check(f"/dev/fd/{out}")
 
 
+@pytest.mark.slow
 def test_a_dash_is_standard_input(tmp_path: Path) -> None:
     before = os.dup(0)
     try:
@@ -533,6 +548,7 @@ def test_a_dash_is_standard_input(tmp_path: Path) -> None:
     assert rashomon("check", tmp_path / "history.edn").exit_code == 1
 
 
+@pytest.mark.slow
 def test_dev_null_is_an_empty_history() -> None:
     completed = rashomon("check", "/dev/null")
     assert completed.exit_code == 2
@@ -549,6 +565,7 @@ def test_a_check_can_be_cancelled_while_it_waits_on_a_pipe() -> None:
     assert (result.verdict, snapshot("was being read") in wording(result.sentence)) == ("unknown", True)
 
 
+@pytest.mark.slow
 def test_a_function_that_no_model_supports_is_reported_with_its_line(tmp_path: Path) -> None:
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nflub,,4,2,3\nflub,,4,4,5\n")
@@ -623,7 +640,7 @@ def test_files_with_nothing_to_check_are_rejected(tmp_path: Path, name: str, tex
         check(tmp_path / name, "register")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("shape", ["log", "events.csv", "operations.csv", "edn", "porcupine"])
 def test_a_file_cut_in_its_last_line_gives_no_false_violation(tmp_path: Path, shape: str) -> None:
     """Cut everywhere: within a number it still looks like one."""
@@ -645,6 +662,7 @@ def test_a_file_cut_in_its_last_line_gives_no_false_violation(tmp_path: Path, sh
         assert check(file).verdict != "violation", text[:end]
 
 
+@pytest.mark.slow
 def test_a_violation_before_the_cut_is_certain(tmp_path: Path) -> None:
     stale = "0\t:invoke\t:read\tnil\n0\t:ok\t:read\t7\n"
     file = tmp_path / "history.txt"
@@ -656,6 +674,7 @@ def test_a_violation_before_the_cut_is_certain(tmp_path: Path) -> None:
     assert snapshot("add a line break if the file is complete") in wording(result.sentence)
 
 
+@pytest.mark.slow
 def test_nothing_in_a_file_controls_the_terminal(tmp_path: Path) -> None:
     evil = "\x1b]0;title\x07\x9b31m\u202e"
     rows = [
@@ -684,6 +703,7 @@ def test_invalid_times_are_rejected_in_a_list_too() -> None:
             check([{"f": "write", "value": 1, "call": call, "return": call}], "register")
 
 
+@pytest.mark.slow
 def test_long_messages_wrap_with_a_hanging_indent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "100")  # else a file has them in one line
     (tmp_path / "stale.csv").write_text("f,value,result,call,return\nwrite,1,,0,1\nwrite,2,,2,3\nread,,1,4,5\n")
@@ -708,6 +728,7 @@ def test_json_output_is_valid_and_safe_to_print(tmp_path: Path) -> None:
     assert sorted(finding["operations"][0]["process"] for finding in result["findings"]) == sorted(names)
 
 
+@pytest.mark.slow
 def test_numbers_that_are_too_large_never_become_infinite(tmp_path: Path) -> None:
     (tmp_path / "history.csv").write_text("f,value,result,call,return\nwrite,1e400,,0,1\nread,,1e401,2,3\n")
     completed = rashomon("check", tmp_path / "history.csv", "--json")
@@ -727,6 +748,7 @@ def test_numbers_that_are_too_large_never_become_infinite(tmp_path: Path) -> Non
     assert json.loads(json_text([math.inf, {"x": -math.inf}])) == ["Infinity", {"x": "-Infinity"}]
 
 
+@pytest.mark.slow
 def test_reads_of_nil_are_reads_of_null_or_have_an_unknown_result(tmp_path: Path) -> None:
     log = tmp_path / "etcd.log"
     log.write_text("".join(ETCD.format(0, kind, "read", "nil") for kind in ("invoke", "ok") * 2))
@@ -744,6 +766,7 @@ def test_reads_of_nil_are_reads_of_null_or_have_an_unknown_result(tmp_path: Path
     assert rashomon("check", tmp_path / "none.csv", "--nil-is-unknown").exit_code == 3
 
 
+@pytest.mark.slow
 def test_reads_that_were_called_with_their_result(tmp_path: Path) -> None:
     history = tmp_path / "history.edn"
     write = "{:process 0 :type :invoke :f :write :value 4}{:process 0 :type :ok :f :write :value 4}"

@@ -74,6 +74,7 @@ def test_a_value_that_was_written_with_another_type_is_shown(
     assert [operation["f"] for operation in finding.operations] == [write_f, read_f]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--explain"], ["--consistency", "linearizable"]])
 def test_a_history_without_times_is_explained_with_line_numbers(tmp_path: Path, options: list[str]) -> None:
     file = tmp_path / "history.txt"
@@ -86,6 +87,7 @@ def test_a_history_without_times_is_explained_with_line_numbers(tmp_path: Path, 
         assert not SECONDS.search(checked.stdout), checked.stdout
 
 
+@pytest.mark.slow
 def test_no_other_output_has_made_up_seconds(tmp_path: Path) -> None:
     history = [{"process": 0, "type": kind, "f": "write", "value": 1} for kind in ("invoke", "ok")]
     ordered = rashomon("check", write(tmp_path, "jsonl", history), "--linearization").stdout
@@ -97,6 +99,7 @@ def test_no_other_output_has_made_up_seconds(tmp_path: Path) -> None:
     assert snapshot('read "7.000 s" between event 2 and event 3') in wording(check(history).findings[0].sentence)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["rw-register", "list-append", "txn-list-append"])
 def test_the_workloads_of_elle_stand_for_isolation(name: str) -> None:
     assert check(events(SKEW), name).statistics["strongest"] == ["strong-snapshot-isolation"]
@@ -116,6 +119,7 @@ def test_a_name_in_the_wrong_option_suggests_the_right_option(tmp_path: Path) ->
         check(tmp_path / "table.csv", "register")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_also_a_finding", [False, True])
 def test_an_allowed_anomaly_is_printed_once(is_also_a_finding: bool) -> None:
     findings = check(events(SKEW), "serializable").findings

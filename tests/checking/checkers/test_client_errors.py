@@ -154,7 +154,7 @@ def test_passing_seconds_as_milliseconds_is_a_client_bug(tmp_path: Path, read: s
     assert (TOO_EARLY in found[1]) == ("mistake" in text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_class_may_change_the_timeout_of_all_sockets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Idle clients are still served."""
     monkeypatch.chdir(tmp_path)
@@ -224,7 +224,7 @@ class Balance(BaseHTTPRequestHandler):
         pass
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_result_missing_from_the_response_is_a_description_bug_that_shows_the_response(tmp_path: Path) -> None:
     with HTTPServer(("127.0.0.1", 0), Balance) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -798,6 +798,7 @@ def failed_start(exit_code: int) -> RunFailed:
     return failure
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("result", "is_reported"),
     [
@@ -828,6 +829,7 @@ def test_the_client_check_says_that_it_uses_a_single_replica(
     assert ("Keys contain dots" in output) == ("status 400" in str(result))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("system", "has_question"),
     [("/home/me/mine.yaml", True), (str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml"), False), ("raft", False)],
@@ -851,6 +853,7 @@ def without_success(text: str, while_connecting: bool = False) -> dict[str, Any]
     return {**result, "checks": [], "operations": {**writes, "by_function": {"write": writes}}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("result", "hint", "timeouts"),
     [

@@ -56,11 +56,13 @@ def test_a_stall_without_overload_is_a_violation(error):
     assert verdict_of(Liveness(), failures(error), STALL).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("error", "verdict"), [(NO_RESOURCES, "unknown"), (REFUSED, "violation")])
 def test_overload_breaks_no_limit(error, verdict):
     assert verdict_of(Requirements(), failures(error), require=RequireSpec(success_rate=0.9)).verdict == verdict
 
 
+@pytest.mark.slow
 def test_overload_does_not_excuse_a_wrong_value():
     wrong_read = call(17, 18, f="read", result=7)
     assert verdict_of(Linearizable(), failures(NO_RESOURCES), wrong_read).verdict == "violation"

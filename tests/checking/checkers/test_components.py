@@ -9,6 +9,7 @@ from rashomon.checking.checkers.isolation.components import components
 from tests.support.tiers import first_is_fast
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", first_is_fast(range(4)))
 def test_two_nodes_share_a_component_only_if_each_reaches_the_other(seed: int) -> None:
     rng = np.random.default_rng(seed)
@@ -24,7 +25,7 @@ def test_two_nodes_share_a_component_only_if_each_reaches_the_other(seed: int) -
         assert (component[source] >= component[target]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_long_path_needs_no_recursion() -> None:
     nodes = np.arange(50_000, dtype=np.int32)  # the product of two such numbers does not fit into 32 bits
     assert np.array_equal(components(nodes[:-1], nodes[1:], len(nodes)), nodes[::-1])

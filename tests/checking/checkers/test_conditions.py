@@ -92,6 +92,7 @@ def test_a_violation_needs_no_other_evidence():
     assert check(history(("write", 1, FAILS), ("read", None, 1)), "register").verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("write", "nothing", "kept"), first_is_fast([(["append", "x", 1], [], [1]), (["w", "x", 1], None, 1)])
 )
@@ -102,12 +103,14 @@ def test_a_transaction_that_later_reads_miss_may_be_lost(write, nothing, kept):
     assert check(transactions(*missed), "serializable").verdict == "valid"
 
 
+@pytest.mark.slow
 def test_a_register_that_was_seen_and_then_stays_empty_may_be_lost():
     seen = [["w", "x", 1], ["r", "x", 1]]
     assert check(transactions(*seen, *[["r", "x", None]] * 2)).verdict == "valid"
     assert check(transactions(*seen, *[["r", "x", None]] * 3)).verdict == "unknown"
 
 
+@pytest.mark.slow
 def test_a_database_that_keeps_nothing_does_not_pass_as_serializable():
     steps = [step for number in range(20) for step in (["append", f"x{number}", 1], ["r", f"x{number}", []])]
     assert check(transactions(*steps), "serializable").verdict == "unknown"
@@ -124,7 +127,7 @@ class Undeclared(Model):
         return [state]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_each_function_of_a_model_without_declarations_must_succeed_once():
     assert check(history(("poke", 1, None), ("peek", None, FAILS)), Undeclared).verdict == "unknown"
     result = check(history(("peek", None, FAILS), ("poke", 1, None), ("peek", None, 1)), Undeclared)

@@ -554,6 +554,7 @@ def holds_in_turn(count: int) -> list[HistoryOperation]:
     return holds
 
 
+@pytest.mark.slow
 def test_a_long_history_of_a_lock_without_owners_assumes_that_holders_release_it() -> None:
     twice = at(9, "acquire", None, None, 102, 107)
     finding = finding_of(Lock(), *holds_in_turn(12), twice)
@@ -564,6 +565,7 @@ def test_a_long_history_of_a_lock_without_owners_assumes_that_holders_release_it
     assert len(finding.operations) == 2
 
 
+@pytest.mark.slow
 def test_a_lock_released_by_other_processes_is_explained_without_that_assumption() -> None:
     holds = [replace(operation, process=number) for number, operation in enumerate(holds_in_turn(12))]
     for history in (holds, holds_in_turn(3)):
@@ -604,6 +606,7 @@ def test_a_users_own_model_has_small_findings_with_its_own_reasons() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MAKERS)
 def test_the_search_for_cores_agrees_with_brute_force(name: str) -> None:
     seed, explained = 60, 0
@@ -650,6 +653,7 @@ def is_needed(
     return linearizable(unknown, model)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "in_parts"),
     [(name, False) for name in MAKERS] + [(name, True) for name in ("lock", "register", "queue", "stack")],
@@ -680,6 +684,7 @@ def test_a_proof_has_no_linearization_regardless_of_other_operations(
     report(f"{name}, proofs of findings", wanted, found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", first_is_fast(["lock", "register", "queue", "stack"]))
 def test_a_part_of_a_linearizable_history_is_linearizable(name: str) -> None:
     """Findings of long histories are looked for in such parts."""
@@ -727,6 +732,7 @@ def test_findings_are_small(name: str) -> None:
     assert unverified == 0, f"seed {seed}"
 
 
+@pytest.mark.slow
 def test_an_unverified_finding_is_marked() -> None:
     chance = random.Random(63)
     history = linearizable_history("register, few values", chance, 3000, 8)
@@ -752,6 +758,7 @@ def test_findings_about_log_positions() -> None:
     assert len(finding.operations) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", [Register(), KeyValue()])
 def test_an_observed_effect_of_a_rejected_cas_is_reported(model: Model) -> None:
     """The cas was applied and then retried. The retry was rejected."""
@@ -772,6 +779,7 @@ def test_an_observed_effect_of_a_rejected_cas_is_reported(model: Model) -> None:
     assert finding.sentence == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["queue", "stack"])
 def test_later_findings_do_not_deny_a_removal_that_happened(name: str) -> None:
     """The last operation of the first finding is removed from the history. Later findings must still take it into account."""
@@ -807,12 +815,14 @@ def test_a_set_read_concurrent_with_a_missing_add_says_what_it_found() -> None:
     )
 
 
+@pytest.mark.slow
 def test_the_add_that_returned_true_dates_an_element_that_was_added_twice() -> None:
     adds = at(1, "add", 5, True, 1, 8), at(2, "add", 0, True, 2, 4), at(3, "add", 5, True, 5, 6)
     history = set_positions_by_time([*adds, at(4, "read", None, [5], 3, 9)])
     assert {finding.anomaly for finding in run_check(Set(), history).findings} <= {"stale read", "lost element"}
 
 
+@pytest.mark.slow
 def test_two_set_reads_in_the_wrong_order_name_the_element_that_the_second_lacks() -> None:
     adds = [at(1, "add", 5, None, 1, 9), at(2, "add", 6, None, 1, 9)]
     finding = finding_of(Set(), *adds, at(3, "read", None, [5, 6], 2, 3), at(4, "read", None, [6], 4, 5))
@@ -855,7 +865,7 @@ def test_the_right_operation_is_reported_when_two_found_nothing() -> None:
         assert not (finding.anomaly == "lost element" and "(7.000 s" in finding.sentence)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_results_that_came_later_make_a_finding_smaller() -> None:
     """An open pop may have taken out what is in the way. Its result, which comes after the violation, shows that it didn't."""
     pushes = [

@@ -21,6 +21,8 @@ from tests.support.brute import linearizable
 from tests.support.snapshots import wording
 from tests.support.soundness import history_count
 
+pytestmark = pytest.mark.slow
+
 FAILS = "fail"
 
 
@@ -562,7 +564,6 @@ def shown_operations(finding: Finding, operations: Sequence[HistoryOperation]) -
     return [operation for operation in operations if operation.index in indexes]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["set", "log", "queue", "stack", "counter"])
 def test_named_operations_are_shown_and_shown_operations_contradict_each_other(model: str) -> None:
     seed, count = 71, 0
@@ -666,7 +667,7 @@ def may_be_found(operation: HistoryOperation, value: Any) -> bool:
     return operation.f in ("dequeue", "pop") and operation.result == value
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", ["set", "log", "queue", "stack"])
 def test_a_value_reported_as_lost_is_not_found_later(model: str) -> None:
     seed, wanted, lost = 72, history_count(300), 0

@@ -51,6 +51,7 @@ def processes(finding: Finding) -> list[object]:
     return [shown["process"] for shown in finding.operations]
 
 
+@pytest.mark.slow
 def test_stale_read() -> None:
     finding = only_finding(
         at(1, "write", 17, None, 1, 1.5),
@@ -85,6 +86,7 @@ def test_stale_read() -> None:
     }
 
 
+@pytest.mark.slow
 def test_lost_write() -> None:
     finding = only_finding(
         at(1, "write", 17, None, 1, 2),
@@ -104,6 +106,7 @@ def test_lost_write() -> None:
     )
 
 
+@pytest.mark.slow
 def test_lost_write_that_was_seen_before() -> None:
     finding = only_finding(
         at(1, "write", 17, None, 1, 2),
@@ -116,6 +119,7 @@ def test_lost_write_that_was_seen_before() -> None:
     assert wording(finding.sentence).endswith(snapshot("\nNo client saw 18 again."))
 
 
+@pytest.mark.slow
 def test_value_from_nowhere() -> None:
     finding = only_finding(at(1, "write", 17, None, 1, 2), at(2, "read", None, 99, 3, 4))
     assert finding.anomaly == snapshot("value from nowhere")
@@ -134,6 +138,7 @@ def test_a_value_of_new_keys_is_explained_for_files_and_for_runs() -> None:
     assert finding.sentence.endswith(f"never written.\np1 read 0 (n1) between 1.000 s and 2.000 s.\n{hint}")
 
 
+@pytest.mark.slow
 def test_a_write_that_failed_must_not_be_seen() -> None:
     rejected = at(1, "write", 99, None, 1, 2)
     rejected.type = "fail"
@@ -154,6 +159,7 @@ def test_value_from_the_future() -> None:
     )
 
 
+@pytest.mark.slow
 def test_two_cas_from_one_value() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], True, 3, 5), at(3, "cas", [5, 7], True, 4, 6)
@@ -183,6 +189,7 @@ def test_two_cas_from_one_value_of_unknown_outcome() -> None:
     ) in wording(finding.sentence)
 
 
+@pytest.mark.slow
 def test_cas_on_a_stale_value() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2), at(2, "write", 6, None, 3, 4), at(3, "cas", [5, 7], True, 5, 6)
@@ -198,6 +205,7 @@ def test_cas_on_a_stale_value() -> None:
     )
 
 
+@pytest.mark.slow
 def test_the_second_violation_of_a_chain_is_proved_without_the_first() -> None:
     """The cas 1 -> 3, which is wrong by itself, was taken for a write after that, and its own value forgotten."""
     history = [
@@ -213,6 +221,7 @@ def test_the_second_violation_of_a_chain_is_proved_without_the_first() -> None:
     assert found == [("cas on a stale value", 3), ("cas on a stale value", 4)]
 
 
+@pytest.mark.slow
 def test_a_rejected_cas_shows_the_read_that_contradicts_it() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2),
@@ -224,6 +233,7 @@ def test_a_rejected_cas_shows_the_read_that_contradicts_it() -> None:
     assert "p4 read 5 (n4) between 5.000 s and 6.000 s." in finding.sentence
 
 
+@pytest.mark.slow
 def test_cas_rejected_wrongly() -> None:
     finding = only_finding(at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], False, 3, 4))
     assert finding.anomaly == snapshot("cas refused wrongly")
@@ -238,6 +248,7 @@ def test_cas_rejected_wrongly() -> None:
     assert processes(finding) == [1, 2]
 
 
+@pytest.mark.slow
 def test_order_reversed() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 9),
@@ -276,6 +287,7 @@ def test_a_value_derived_from_an_overwritten_value() -> None:
     ) in wording(finding.sentence)
 
 
+@pytest.mark.slow
 def test_every_key_that_fails_has_a_finding_and_there_are_not_too_many() -> None:
     history = []
     for number in range(30):
@@ -290,7 +302,7 @@ def test_every_key_that_fails_has_a_finding_and_there_are_not_too_many() -> None
     assert len(few.findings) == 8
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_finding_shows_the_first_violation_with_few_operations() -> None:
     seed = 30
     chance = random.Random(seed)
@@ -312,6 +324,7 @@ def test_a_finding_shows_the_first_violation_with_few_operations() -> None:
     assert max(sizes) <= 8, sizes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("values", first_is_fast([None, 3]))
 def test_every_reported_proof_is_valid(values: int | None) -> None:
     """Findings of random corruptions: one response replaced by another value that was written."""

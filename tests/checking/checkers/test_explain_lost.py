@@ -101,6 +101,7 @@ WITH_REVISIONS: tuple[str, list[Row], list[Row], str] = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", [*MISSES.values(), WITH_REVISIONS], ids=[*MISSES, "revisions"])
 def test_with_final_reads_only_updates_that_they_miss_are_lost(case: tuple[str, list[Row], list[Row], str]) -> None:
     model, rows, again, lost = case

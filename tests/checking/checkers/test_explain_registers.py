@@ -263,6 +263,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
 """Maps a case name to the model, the history, the expected anomaly and the expected text."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HISTORIES)
 def test_a_finding_gives_its_reason_and_shows_the_operations_it_names(name: str) -> None:
     model, rows, anomaly, words = HISTORIES[name]
@@ -271,6 +272,7 @@ def test_a_finding_gives_its_reason_and_shows_the_operations_it_names(name: str)
     assert words in wording(finding.sentence), finding.sentence
 
 
+@pytest.mark.slow
 def test_a_wrongly_rejected_acquire_is_explained_with_the_release() -> None:
     rows: list[Row] = [
         ("acquire", "a", True, 0, 1),
@@ -290,6 +292,7 @@ def test_the_same_finding_is_not_reported_twice() -> None:
     assert len(sentences) == len(set(sentences))
 
 
+@pytest.mark.slow
 def test_tokens_of_several_locks_in_a_row_show_all_that_they_name() -> None:
     rows: list[Row] = [
         ("acquire", "a", 7, 0, 20),
@@ -301,6 +304,7 @@ def test_tokens_of_several_locks_in_a_row_show_all_that_they_name() -> None:
     assert {finding.anomaly for finding in findings("lock", *rows)} <= {"fencing token went back"}
 
 
+@pytest.mark.slow
 def test_a_fact_known_only_from_a_read_is_not_reported_as_known_earlier() -> None:
     rows: list[Row] = [("append", "b", None, 1, 5), ("put", "a", None, 8, 10), ("get", None, "ab", 11, 12)]
     assert [finding.prefix_end for finding in findings("kv", *rows)] == [12 * 10**9]
@@ -320,6 +324,7 @@ def test_a_failed_write_of_a_key_is_named_and_shown_where_it_is_seen(f: str) -> 
     assert [shown["process"] for shown in finding.operations] == ["row 0", "row 1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("owner", ["ann", None])
 def test_a_lock_that_its_holder_took_twice_had_one_holder(owner: str | None) -> None:
     functions = ["acquire", "acquire", "release", "release"]
@@ -341,6 +346,7 @@ def test_a_lock_that_its_holder_took_twice_had_one_holder(owner: str | None) -> 
             assert check(events, advice).verdict == "valid"
 
 
+@pytest.mark.slow
 def test_a_lock_that_two_owners_of_one_process_took_had_two_holders() -> None:
     rows = [
         {"process": 1, "f": "acquire", "value": owner, "call": call, "return": call + 1}
@@ -388,6 +394,7 @@ REENTRANT: dict[str, tuple[list[Row], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", REENTRANT)
 def test_a_reentrant_lock(name: str) -> None:
     rows, verdict = REENTRANT[name]
@@ -398,6 +405,7 @@ def test_a_reentrant_lock(name: str) -> None:
     assert verdict_of_checker(check(history, ReentrantLock)) == verdict
 
 
+@pytest.mark.slow
 def test_times_that_look_equal_get_enough_digits_to_differ() -> None:
     rows: list[Row] = [("write", 1, None, 1, 1.90712), ("read", None, None, 1.90738, 2.5)]
     (found,) = findings("register", *rows)

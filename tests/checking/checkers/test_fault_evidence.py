@@ -43,6 +43,7 @@ def test_no_fault_requested_is_valid() -> None:
     assert check(has_faults=False).verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("outcome", "verdict"), [("reached", "valid"), ("no data", "valid"), ("untracked", "unknown")])
 def test_a_power_loss_has_to_roll_back_the_files_with_the_data(outcome: str, verdict: str) -> None:
     events = injected(1)
@@ -86,6 +87,7 @@ def test_only_a_fault_throughout_its_duration_excuses_one_without_effect(began: 
     assert check(*partition, *kill).verdict == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("effective", [True, False])
 def test_traffic_that_bypassed_the_faults_is_the_reason_for_unknown(effective: bool) -> None:
     result = check(*injected(1, effective, "partition"), bypassed_faults("the links go through gateway"))

@@ -18,6 +18,8 @@ import pytest
 
 from tests.support.flow_histories import Payments
 
+pytestmark = pytest.mark.long
+
 DAY = 86400
 IDS = {
     "small": lambda rng, number: number,
@@ -115,7 +117,6 @@ DAMAGES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get("RASHOMON_STATES", "8"))))
 def test_each_damage_is_a_finding_and_an_undamaged_state_is_valid(seed):
     print("seed", seed, Application(seed).habits)

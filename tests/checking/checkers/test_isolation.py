@@ -52,7 +52,7 @@ CASES = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_the_strongest_level_is_named_with_the_anomaly_that_forbids_the_next(name: str) -> None:
     text, level, anomaly = CASES[name]
@@ -71,6 +71,7 @@ def test_the_strongest_level_is_named_with_the_anomaly_that_forbids_the_next(nam
         assert check(events(text), model.name, literal=True).verdict == ("valid" if fits else "violation"), model.name
 
 
+@pytest.mark.slow
 def test_a_stale_read_violates_only_real_time_order() -> None:
     result = check(events("+x1 | x= | x=1", overlapping=False))
     assert result.statistics["strongest"] == ["strong-session-serializable", "strong-read-committed"]
@@ -85,6 +86,7 @@ def test_a_stale_read_violates_only_real_time_order() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
@@ -138,6 +140,7 @@ def test_models_are_a_lattice() -> None:
 # ---- the command, limits and options
 
 
+@pytest.mark.slow
 def test_a_history_that_fits_no_level_exits_with_1(tmp_path: Path) -> None:
     completed = rashomon("check", write(tmp_path, "jsonl", events("+x1 | x=1,1")))
     assert completed.exit_code == 1
@@ -151,6 +154,7 @@ def test_reaching_a_limit_exits_with_2(tmp_path: Path) -> None:
     assert snapshot("raise the time limit") in wording(" ".join(completed.stdout.split()))
 
 
+@pytest.mark.slow
 def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
     result = check(events(SKEW))
     assert result.verdict == "valid"
@@ -171,6 +175,7 @@ def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
     )
 
 
+@pytest.mark.slow
 def test_other_names_of_a_level_follow_that_level() -> None:
     history = events("x= +y1 | y= +x2") + [{**event, "process": 2} for event in events("x=")]
     result = check(history)
@@ -180,6 +185,7 @@ def test_other_names_of_a_level_follow_that_level() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "verdict", "interpretation"),
     first_is_fast(
@@ -207,6 +213,7 @@ def test_the_output_says_how_the_name_of_a_level_was_taken(name, text, verdict, 
     assert name in rashomon("list", "models").stdout or name == "strong-serializable"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["? +x1 | ? x=", "! +x1 | ! x="])
 def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str) -> None:
     completed = rashomon("check", write(tmp_path, "jsonl", events(text)))
@@ -215,6 +222,7 @@ def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str
     assert snapshot("no operation succeeded") in wording(completed.stdout)
 
 
+@pytest.mark.slow
 def test_too_many_choices_are_undecided_and_advice_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.checking.checkers.isolation.edges._MAX_CHOICE_EDGES", 1)
     result = check(events("x:1 | x:2 | x:3 | x~2"))
@@ -226,6 +234,7 @@ def test_too_many_choices_are_undecided_and_advice_is_given(monkeypatch: pytest.
     assert check(events("x:1 | x:2 | x:3 | x~2"), "serializable").verdict == "unknown"
 
 
+@pytest.mark.slow
 def test_registers_may_have_an_initial_value() -> None:
     history = events("x~0 x:1 | x~1")
     assert "add --initial 0 " in check(history).sentence
@@ -236,12 +245,14 @@ def test_registers_may_have_an_initial_value() -> None:
         check(events("x~0 x:0 | x~0"), initial=0)
 
 
+@pytest.mark.slow
 def test_the_levels_are_listed() -> None:
     completed = rashomon("list", "models")
     assert completed.exit_code == 0
     assert all(level.name in completed.stdout for level in LEVELS)
 
 
+@pytest.mark.slow
 def test_versions_of_the_store_settle_the_order_of_writes() -> None:
     steps = [[["w", "x", 1, 7], ["r", "y", None]], [["w", "x", 2, 5], ["w", "y", 3]], [["r", "x", 1]]]
     history = [

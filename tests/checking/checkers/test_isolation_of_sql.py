@@ -19,6 +19,7 @@ def anomalies(findings):
     return [finding.anomaly for finding in findings]
 
 
+@pytest.mark.slow
 def test_an_anomaly_is_a_finding_only_at_a_level_that_forbids_it():
     weak = checked(lost_update("x@rc"))
     assert weak.verdict == "valid" and "lost update" in anomalies(weak.allowed)
@@ -27,10 +28,12 @@ def test_an_anomaly_is_a_finding_only_at_a_level_that_forbids_it():
     assert strong.findings[0].sentence.endswith("The level was repeatable read.")
 
 
+@pytest.mark.slow
 def test_the_level_of_a_campaign_replaces_the_promises():
     assert checked(lost_update("x@rc"), level="snapshot-isolation").verdict == "violation"
 
 
+@pytest.mark.slow
 def test_reads_on_a_standby_are_checked_at_the_level_at_which_they_ran():
     result = checked(with_standby_anomaly("n2"), standbys="read")
     assert result.verdict == "valid" and "write skew" in anomalies(result.allowed)
@@ -39,11 +42,13 @@ def test_reads_on_a_standby_are_checked_at_the_level_at_which_they_ran():
     assert with_standbys["has_standby_reads"] and with_standbys["required"] == "snapshot-isolation"
 
 
+@pytest.mark.slow
 def test_the_same_reads_on_the_primary_are_a_violation():
     assert checked(with_standby_anomaly("n1"), standbys="read").verdict == "violation"
     assert checked(with_standby_anomaly("n2"), standbys="none").verdict == "violation"
 
 
+@pytest.mark.slow
 def test_a_worse_anomaly_hides_neither_a_lost_update_nor_a_stale_read():
     history = one_by_one(
         ("n1", [[APPEND, "x@rr", 1], [APPEND, "y@rr", 1]]),
@@ -62,6 +67,7 @@ def test_a_serial_history_has_no_anomaly():
     assert (result.verdict, result.allowed) == ("valid", [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standbys", ["read", "unread"])
 @pytest.mark.parametrize(("role", "holds"), [("primary", False), ("standby", True), (None, True)])
 def test_a_stale_read_counts_for_the_role_that_its_server_has_reported(role, holds, standbys):
@@ -77,6 +83,7 @@ def test_a_stale_read_counts_for_the_role_that_its_server_has_reported(role, hol
     assert [summary["anomaly"] for summary in on_primary["anomalies"]] == ([] if holds else ["stale read"])
 
 
+@pytest.mark.slow
 def test_a_standby_stays_one_between_its_own_commits():
     history = with_standby_anomaly("n1")
     history[4]["server_role"] = "standby"
@@ -91,6 +98,7 @@ def store_run(directory, history, standbys="none"):
     (directory / "history.jsonl").write_text("".join(lines))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("history", "standbys", "model", "verdict"),
     [
@@ -123,6 +131,7 @@ def test_edited_options_of_a_stored_run_are_rejected(tmp_path):
         check(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("history", "sentence"),
     [

@@ -24,6 +24,7 @@ def processes(finding: Finding) -> list[int]:
     return sorted(operation["process"] for operation in finding.operations)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "model", "shown"),
     [
@@ -47,6 +48,7 @@ def test_a_witness_is_introduced_with_what_it_did() -> None:
     assert wording(finding.sentence).endswith(snapshot("This also depends on T2 (event 4), which read [2, 1] in x."))
 
 
+@pytest.mark.slow
 def test_a_few_unneeded_writers_are_shown_but_not_many() -> None:
     def write_skew_after(appends: int) -> Finding:
         values = range(1, appends + 1)
@@ -57,11 +59,13 @@ def test_a_few_unneeded_writers_are_shown_but_not_many() -> None:
     assert processes(write_skew_after(20)) == [0, 1]
 
 
+@pytest.mark.slow
 def test_a_lost_write_is_shown_with_the_writers_of_what_was_read() -> None:
     finding = only_finding(events("+y1 | +x1 | +x2 | x=2 y=1", overlapping=False), "isolation")
     assert (finding.anomaly, processes(finding)) == ("lost write", [0, 1, 2, 3])
 
 
+@pytest.mark.slow
 def test_a_proof_is_minimal_for_the_demanded_model_and_not_for_a_weaker_one() -> None:
     history = events("x:1 z~1 v~ | x~1 y:1 | y~1 z:1 v:1")
     assert "T3" in only_finding(history, "read-committed").sentence
@@ -82,6 +86,7 @@ def test_an_initial_value_is_suggested_only_if_none_was_given() -> None:
     assert "--initial" not in check(events("x~0 | x~"), "serializable", initial=0).findings[0].sentence
 
 
+@pytest.mark.slow
 def test_versions_that_fix_an_order_are_shown() -> None:
     steps = [[["w", "x", 1, 7], ["w", "y", 1, 1]], [["w", "x", 2, 5], ["w", "y", 2, 3]]]
     history = [
@@ -92,6 +97,7 @@ def test_versions_that_fix_an_order_are_shown() -> None:
     assert [operation["value"] for operation in only_finding(history, "read-uncommitted").operations] == steps
 
 
+@pytest.mark.slow
 def test_a_cycle_that_assumes_an_order_of_writes_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "_MAX_NODES_TO_SETTLE", -1)
     finding = only_finding(events("x:1 y:1 | x:2 y:2 | x~1 y~2"), "serializable")
@@ -105,12 +111,13 @@ def test_a_cycle_that_assumes_an_order_of_writes_says_so(monkeypatch: pytest.Mon
     assert processes(finding) == [0, 1, 2]
 
 
+@pytest.mark.slow
 def test_a_proof_that_could_not_be_verified_is_not_minimal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(level_checker, "_MAX_PROOF_SECONDS", -1)
     assert not only_finding(events("x= +y1 | y= +x1"), "serializable").minimal
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_a_proof_from_a_long_history_is_a_violation_on_its_own(seed: int) -> None:
     finding = only_finding(register_history("snapshot", 1500, 10, seed=seed), "strict-serializable")

@@ -45,7 +45,7 @@ def test_blind_writes_of_a_serial_database_are_valid(serial: History, model: str
     assert result.statistics.get("strongest", ["strict-serializable"]) == ["strict-serializable"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_order_of_rows_stands_in_for_missing_times(serial: History) -> None:
     assert check(completions(serial)).statistics["strongest"] == ["strong-session-serializable"]
 
@@ -59,7 +59,7 @@ def test_one_stale_read_breaks_only_the_models_with_real_time(serial: History, a
     assert (finding.anomaly, finding.minimal) == ("stale read", True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_one_write_skew_leaves_snapshot_isolation(serial: History) -> None:
     statistics = check(with_write_skew(serial)).statistics
     assert (statistics["strongest"], statistics["broken"]) == (["strong-snapshot-isolation"], ["serializable"])
@@ -72,7 +72,7 @@ def test_causal_consistency_of_asynchronous_replicas_is_decided() -> None:
     assert statistics["undecided"] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(serial: History) -> None:
     by_process = sorted(completions(serial), key=lambda event: event["process"])
     checker = LevelChecker(read_list(by_process), Budget(Limits(memory_mb=100)))
@@ -91,7 +91,7 @@ def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(seri
     assert checker.satisfies(MODEL_OF["strong-session-read-committed"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_read_committed_is_decided_after_the_time_is_up(serial: History) -> None:
     verdicts = check_all_models(LevelChecker(read_list(serial), Budget(Limits(time_seconds=1e-9))))
     assert verdicts[MODEL_OF["strong-read-committed"]] is True

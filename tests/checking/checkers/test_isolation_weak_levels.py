@@ -9,6 +9,8 @@ from rashomon import check
 from tests.checking.checkers.test_isolation import events
 from tests.support.snapshots import wording
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     "text",
@@ -33,7 +35,7 @@ def test_an_unwritten_value_violates_read_uncommitted(text: str) -> None:
     assert finding.anomaly == "value from nowhere"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_read_uncommitted_is_unknown_if_contradictory_lists_were_not_kept() -> None:
     history = events(" | ".join(["+x1 | +x2 | x=1,2", *["x=2"] * 1000, "x=2,7"]))
     result = check(history, "read-uncommitted")

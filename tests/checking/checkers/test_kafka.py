@@ -61,6 +61,7 @@ def explanation(*calls: Call, anomaly: str) -> list[str]:
     return text_of(result)
 
 
+@pytest.mark.slow
 def test_gaps_short_polls_and_late_messages_are_valid() -> None:
     calls = [send(7, 1000), send(8, 1005), poll(0), poll(0, [1000, 7]), poll(1001), poll(1001, [1005, 8])]
     result = check(events_of(*calls))
@@ -70,11 +71,13 @@ def test_gaps_short_polls_and_late_messages_are_valid() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_send_with_an_unknown_outcome_may_or_may_not_appear() -> None:
     calls = [send(7, None, 5, type="info"), send(8, 1)]
     assert verdict(*calls, poll_all([0, 7], [1, 8])) == verdict(*calls, poll_all([1, 8])) == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("logs", "is_awaited"),
     [
@@ -127,6 +130,7 @@ def test_a_message_whose_send_failed() -> None:
     )
 
 
+@pytest.mark.slow
 def test_messages_that_were_not_sent_yet() -> None:
     assert explanation(send(1, 0), poll(0, [0, 1], [1, True]), anomaly="value from nowhere") == snapshot(
         [
@@ -143,6 +147,7 @@ def test_messages_that_were_not_sent_yet() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_poll_that_skips_a_message() -> None:
     sends, final = [send(7, 0), send(8, 1), send(9, 2)], poll_all([0, 7], [1, 8], [2, 9])
     assert explanation(*sends, poll(0, [0, 7]), poll(1, [2, 9]), final, anomaly="skipped entry") == snapshot(
@@ -166,6 +171,7 @@ def test_a_poll_that_skips_a_message() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_poll_that_goes_back() -> None:
     sends = [send(7, 0), send(8, 1)]
     assert explanation(*sends, poll(0, [0, 7]), poll(1, [0, 7], [1, 8]), anomaly="offset went back") == snapshot(
@@ -187,6 +193,7 @@ def test_a_poll_that_returns_an_offset_twice() -> None:
     assert verdict(send("a", 0), poll(0, [0, "a"], [0, "a"])) == "violation"
 
 
+@pytest.mark.slow
 def test_a_long_response_is_shortened_to_the_wrong_part() -> None:
     pairs = [[number, number] for number in range(100)]
     calls = [*(send(*pair) for pair in pairs), poll(0, *pairs), poll(0, *pairs[:50], *pairs[51:])]
@@ -195,6 +202,7 @@ def test_a_long_response_is_shortened_to_the_wrong_part() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_sender_whose_offsets_go_back() -> None:
     assert explanation(
         send(7, 1), assign({"b": 0}, 0), send(8, 0), poll_all([0, 8], [1, 7]), anomaly="offset went back"
@@ -225,6 +233,7 @@ def test_a_committed_offset_that_nobody_reached() -> None:
     assert verdict(*calls, poll(1, type="info"), assign({"a": 2}), final) == "valid"
 
 
+@pytest.mark.slow
 def test_a_message_that_the_final_polls_miss() -> None:
     assert explanation(send(7, 0), poll(0, [0, 7]), poll_all(), anomaly="lost entry") == snapshot(
         [
@@ -237,6 +246,7 @@ def test_a_message_that_the_final_polls_miss() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_missing_message_is_not_lost_without_proof() -> None:
     assert check(events_of(send(7, 0), poll(0))).sentence == snapshot(
         'no anomaly was found, but no poll confirms 1 acknowledged message, such as 7 in log "a", which may be lost or only late: end the test with final polls that read each log from its start to its end'
@@ -254,6 +264,7 @@ def test_a_run_that_ends_while_it_waits_for_a_message_proves_no_loss(notes: list
     assert KafkaChecker().check(events, CheckOptions()).verdict == expected
 
 
+@pytest.mark.slow
 def test_a_message_that_is_sent_twice_is_no_duplicate() -> None:
     assert check(events_of(send(7, 0), send(7, 1), poll_all([0, 7], [1, 7]))).sentence == snapshot(
         'no anomaly was found, but the message 7 was sent to log "a" more than once, which can hide duplicates and losses: send each message only once'
@@ -261,11 +272,13 @@ def test_a_message_that_is_sent_twice_is_no_duplicate() -> None:
     assert verdict(send(7, None, type="fail"), send(7, 0), poll_all([0, 7])) == "valid"
 
 
+@pytest.mark.slow
 def test_only_the_first_violations_are_described_but_all_are_counted() -> None:
     result = check(events_of(*(send(number, number) for number in range(50)), poll_all()))
     assert (len(result.findings), result.statistics["anomalies"]) == (10, {"lost entry": 50})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [
@@ -305,6 +318,7 @@ FINAL_ASSIGN = ["1 crash nil => info", "5 assign [3], :seek-to-beginning? true"]
 EMPTY_FINAL_POLL = "5 poll [[:poll]] => ok [[:poll {}]]"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("between", "expected"),
     [
@@ -333,11 +347,13 @@ def test_jepsen_s_final_polls_prove_a_loss_only_if_they_reach_the_end(tmp_path: 
     )
 
 
+@pytest.mark.slow
 def test_a_jepsen_consumer_may_start_after_what_an_unfinished_poll_committed(tmp_path: Path) -> None:
     assert check_edn(tmp_path, *SENDS[:2], POLLS[1]).findings[0].anomaly == "lost entry"
     assert check_edn(tmp_path, *SENDS[:2], "9 poll [[:poll]] => info", POLLS[1]).verdict == "unknown"
 
 
+@pytest.mark.slow
 def test_transactions_are_never_valid_but_their_steps_are_checked(tmp_path: Path) -> None:
     transaction = "0 txn [[:send 3 7] [:poll]]"
     committed = check_edn(tmp_path, f"{transaction} => ok [[:send 3 [0 7]] [:poll {{}}]]", POLLS[0])
@@ -350,6 +366,7 @@ def test_transactions_are_never_valid_but_their_steps_are_checked(tmp_path: Path
     assert check_edn(tmp_path, f"{transaction} => fail", POLLS[0]).findings[0].anomaly == "failed write seen"
 
 
+@pytest.mark.slow
 def test_a_polled_message_must_stay_although_its_send_timed_out() -> None:
     calls = [send(7, None, type="info"), poll(0, [0, 7]), poll_all()]
     (finding,) = check(events_of(*calls)).findings

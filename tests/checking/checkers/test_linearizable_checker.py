@@ -51,6 +51,7 @@ def check(history: Sequence[HistoryOperation], limits: Limits | None = None, mod
     return Linearizable().check_record(PairedOperations(list(history)), model or Register(), limits or Limits())
 
 
+@pytest.mark.slow
 def test_events_are_checked_against_the_model() -> None:
     history = linearizable_register_history(random.Random(1), 200, 4, 0.02)
     result = run_checker(Linearizable(), as_events(history), OPTIONS)
@@ -120,7 +121,7 @@ def test_without_a_model_the_verdict_is_unknown() -> None:
     assert "no model" in result.sentence
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_advice_names_the_deletes_that_rule_out_the_fast_algorithm() -> None:
     history = hard_history()
     history[-1].f = "delete"
@@ -132,7 +133,7 @@ def test_the_advice_names_the_deletes_that_rule_out_the_fast_algorithm() -> None
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_time_limit_ends_a_search_and_says_where() -> None:
     result = check(hard_history(), Limits(time_seconds=0.3))
     assert result.verdict == "unknown"
@@ -148,7 +149,7 @@ def test_the_time_limit_ends_a_search_and_says_where() -> None:
     assert result.statistics["configurations"] > 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
     history = hard_history()
     for op in history:
@@ -183,7 +184,7 @@ def test_a_check_can_be_cancelled() -> None:
     assert looks == 4
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_counts_although_another_key_is_undecided() -> None:
     bad = operation(99, "read", None, "nowhere", 0, 1, "bad")
     bad.index, bad.began, bad.ended = 1_000_000, 1_000_000, 1_000_001
@@ -224,6 +225,7 @@ class Counter(Model):
         return operation.f == "read"
 
 
+@pytest.mark.slow
 def test_a_user_defined_model() -> None:
     adds = [operation(1, "add", 2, None, 0, 1), operation(2, "add", 3, None, 0)]
     for number, op in enumerate(adds):
@@ -238,6 +240,7 @@ def test_a_user_defined_model() -> None:
             assert f"p3 read {seen}" in result.findings[0].sentence
 
 
+@pytest.mark.slow
 def test_results_are_json() -> None:
     rng = random.Random(4)
     for _ in range(20):

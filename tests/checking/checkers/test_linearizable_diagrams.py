@@ -84,5 +84,6 @@ def test_diagrams_are_labeled_with_the_correct_verdict(bars: list[re.Match[str]]
     assert decide(history, model, Budget(Limits())).linearizable is is_linearizable
 
 
+@pytest.mark.slow
 def test_the_diagrams_are_found() -> None:
     assert len(drawings()) > 12

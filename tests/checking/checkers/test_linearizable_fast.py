@@ -409,6 +409,7 @@ def test_anomalies_of_a_queue(anomaly: str, history: list[HistoryOperation]) -> 
     assert only_finding(Queue(), *history).anomaly == anomaly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
@@ -457,6 +458,7 @@ def test_anomalies_of_a_set(anomaly: str, history: list[HistoryOperation]) -> No
 PUSH_1, PUSH_2 = at(1, "push", 1, None, 1, 2), at(1, "push", 2, None, 3, 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
@@ -473,6 +475,7 @@ def test_anomalies_of_a_stack(anomaly: str, history: list[HistoryOperation]) -> 
     assert only_finding(Stack(), *history).anomaly == anomaly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
@@ -492,6 +495,7 @@ def test_anomalies_of_a_counter(anomaly: str, history: list[HistoryOperation]) -
     assert only_finding(Counting(), *history).anomaly == anomaly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
@@ -513,6 +517,7 @@ def test_anomalies_of_a_lock(anomaly: str, history: list[HistoryOperation]) -> N
     assert only_finding(Lock(), *history).anomaly == anomaly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
@@ -558,6 +563,7 @@ def test_anomalies_of_a_log(anomaly: str, history: list[HistoryOperation]) -> No
     assert only_finding(Log(), *history).anomaly == anomaly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
@@ -582,6 +588,7 @@ def test_anomalies_of_a_write_once_register(anomaly: str, history: list[HistoryO
     assert only_finding(WriteOnce(), *history).anomaly == anomaly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crashed", first_is_fast([0.0, 0.02]))
 def test_large_stacks_are_decided_without_a_search(crashed: float) -> None:
     """Busy clients push and pop. Then the two values on top are popped in the wrong order."""

@@ -42,6 +42,7 @@ def compare_with_brute_force(case: str, model: Model, make: Make, seed: int, wan
     report(f"{case}, linearization", wanted, explained)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_valid_histories_have_a_linearization(case: str) -> None:
     compare_with_brute_force(case, *CASES[case][:2], 50, 150)
@@ -66,6 +67,7 @@ def test_valid_histories_of_any_values_have_a_linearization(name: str) -> None:
     compare_with_brute_force(f"{name}, any values", MODELS[name](), of_the_reference(name), 54, history_count(200))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("values", ["unique", "few"])
 def test_registers_have_linearizations(values: str) -> None:
     seed, model = 52, Register()
@@ -82,6 +84,7 @@ def test_registers_have_linearizations(values: str) -> None:
     assert explained > 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("values", [None, 5])
 def test_large_histories_have_linearizations(values: int | None) -> None:
     history = linearizable_register_history(random.Random(53), 2000, 5, 0.01, values)
@@ -130,6 +133,7 @@ def test_the_model_is_called_for_every_step() -> None:
     assert verify_linearization([], [operation(1, "write", 1)], Register()) is None
 
 
+@pytest.mark.slow
 def test_the_search_for_a_linearization_stops_at_its_limits() -> None:
     busy = linearizable_register_history(random.Random(54), 2000, 20, 0.05, 5)
     with pytest.raises(Stopped, check=message_contains(snapshot("the time limit of 0 s"))):

@@ -60,7 +60,7 @@ def run_check(record: PairedOperations, jobs: int) -> CheckResult:
     return Linearizable().check_record(record, MODELS["register"](), Limits(jobs=jobs))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_result_is_the_same_with_several_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)  # let everything go to processes
     for seed in range(2):
@@ -92,7 +92,7 @@ def test_a_hard_key_leaves_time_for_the_others(monkeypatch: pytest.MonkeyPatch) 
     assert undecided["configurations"] > 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_key_without_enough_memory_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)
     shares: list[int] = []
@@ -110,7 +110,7 @@ def test_a_key_without_enough_memory_is_tried_again(monkeypatch: pytest.MonkeyPa
     assert shares[1] == 2 * shares[0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_key_whose_share_of_the_time_was_too_short_is_searched_again(monkeypatch: pytest.MonkeyPatch) -> None:
     run, rounds = processes.ProcessPool.run, []
 
@@ -127,6 +127,7 @@ def test_a_key_whose_share_of_the_time_was_too_short_is_searched_again(monkeypat
     assert len(rounds) == 2 and rounds[0] == rounds[1]
 
 
+@pytest.mark.slow
 def test_a_key_is_also_searched_again_without_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     decide, searched = scheduler.decide_by_search, Counter[str]()
 
@@ -141,7 +142,7 @@ def test_a_key_is_also_searched_again_without_processes(monkeypatch: pytest.Monk
     assert set(searched.values()) == {2}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_step_that_never_returns_is_killed() -> None:
     history = [*bids(1, 13, key="a"), *bids(1, key="b")]
     began = time.monotonic()
@@ -167,7 +168,7 @@ def test_a_step_that_allocates_too_much_memory(monkeypatch: pytest.MonkeyPatch) 
     assert rounds == [1], "it had all the memory, so another search would end in the same way"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_process_that_is_killed_makes_its_key_unknown() -> None:
     result = check([*bids(1, 13, key="a"), *bids(1, 2, key="b"), *bids(5, 3, key="c")], models.Dies(), jobs=1)
     assert result.verdict == "violation"
@@ -195,12 +196,13 @@ class Unpicklable(models.Auction):
         self.think = lambda: None
 
 
+@pytest.mark.slow
 def test_a_model_that_can_not_be_sent_is_used_in_this_process() -> None:
     assert check(bids(1, 2), Unpicklable()).verdict == "valid"
     assert check(bids(2, 1), Unpicklable()).verdict == "violation"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_findings_of_a_slow_model_that_cannot_be_sent_are_reported_in_time() -> None:
     class Slow(models.Auction):
         steps = 0
@@ -216,7 +218,7 @@ def test_findings_of_a_slow_model_that_cannot_be_sent_are_reported_in_time() -> 
     assert Slow.steps < 100  # at 0.02 s each: the limit, the extra time for findings, and a few more
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", [models.Auction(), "register"])
 def test_a_linearization_is_given_on_request(model: Model | str) -> None:
     history = [{**row, "call": 0} for row in bids(5, 3)]
@@ -240,7 +242,7 @@ def test_a_linearization_is_given_on_request(model: Model | str) -> None:
     assert check(history, model, linearization=True).linearization is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_progress_is_reported_and_the_callback_may_cancel() -> None:
     updates: list[CheckProgress] = []
 
@@ -259,6 +261,7 @@ def test_progress_is_reported_and_the_callback_may_cancel() -> None:
     assert 0 < updates[0].configurations < updates[2].configurations
 
 
+@pytest.mark.slow
 def test_progress_of_other_processes_is_reported() -> None:
     updates: list[CheckProgress] = []
 
@@ -309,7 +312,7 @@ def until(condition: Any, description: str) -> Any:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="needs /proc")
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT])
 def test_processes_end_with_their_parent(tmp_path: Path, number: signal.Signals) -> None:
@@ -327,7 +330,7 @@ def test_processes_end_with_their_parent(tmp_path: Path, number: signal.Signals)
     until(lambda: not is_alive(worker), "the process lives on")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_model_output_is_not_interleaved_with_the_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     (tmp_path / "bids.csv").write_text("f,value,result,call,return\nbid,3,true,0,1\n")
@@ -339,7 +342,7 @@ def test_model_output_is_not_interleaved_with_the_result(tmp_path: Path, monkeyp
     assert "bid 3" in done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_reports_the_partial_result(tmp_path: Path) -> None:
     (tmp_path / "bids.csv").write_text(
         "f,value,key,result,call,return\nbid,13,b,true,0,1\nbid,2,a,true,0,1\nbid,1,a,true,2,3\n"
@@ -359,7 +362,7 @@ def test_ctrl_c_reports_the_partial_result(tmp_path: Path) -> None:
     assert snapshot("the check was canceled") in wording(" ".join(output.split()))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_user_models_give_the_same_verdicts_in_both_places() -> None:
     for seed in range(2):
         rng = random.Random(seed)

@@ -16,6 +16,8 @@ from rashomon.checking.checkers.models import MODELS
 from rashomon.checking.history.events import Event, read_history
 from rashomon.checking.history.validate import validate
 
+pytestmark = pytest.mark.long
+
 CHECKERS_OF_REGISTERS = ("linearizable", "availability", "faults", "staleness")
 
 
@@ -45,7 +47,6 @@ def _no_history_stays_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.checking.history.events._MAX_KEPT", 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("wrong_reads", [0, 200])
 def test_checking_in_parts_gives_the_same_verdict_as_checking_the_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wrong_reads: int
@@ -72,7 +73,6 @@ def test_checking_in_parts_gives_the_same_verdict_as_checking_the_whole(
     assert {str(finding) for finding in parts[0]["findings"]} == {str(finding) for finding in whole[0]["findings"]}
 
 
-@pytest.mark.long
 def test_checking_takes_half_a_kilobyte_per_operation(tmp_path: Path) -> None:
     path, operations = tmp_path / "history.jsonl", 20_000
     write_history(path, operations)

@@ -15,6 +15,8 @@ from rashomon.checking.history.events import NEMESIS, Event
 from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 
+pytestmark = pytest.mark.slow
+
 LOST, STALE = "lost write", "stale read"
 
 
@@ -51,7 +53,7 @@ def test_a_stale_read_is_part_of_a_lost_write_only_if_the_loss_explains_it(text:
     assert STALE in anomalies_of(results, [STALE])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("workload", "loss"), [("register", LOST), ("write-once", LOST), ("rw-register", LOST), ("log", "lost entry")]
 )

@@ -117,6 +117,7 @@ def test_an_operation_is_lost_exactly_if_no_order_with_it_explains_the_last_read
     assert total_lost > HISTORIES / 40
 
 
+@pytest.mark.slow
 def test_only_as_many_additions_are_lost_as_the_sum_requires() -> None:
     total_lost = 0
     for seed in range(HISTORIES):
@@ -141,6 +142,7 @@ def test_only_as_many_additions_are_lost_as_the_sum_requires() -> None:
     assert total_lost > HISTORIES / 10
 
 
+@pytest.mark.slow
 def test_only_as_many_values_are_lost_as_an_empty_queue_requires() -> None:
     total_lost = 0
     for seed in range(HISTORIES):
@@ -199,6 +201,7 @@ def test_a_write_that_may_have_been_overwritten_is_not_counted(reads: list[int])
     )
 
 
+@pytest.mark.slow
 def test_a_result_says_how_many_operations_were_lost_and_when_they_were_acknowledged() -> None:
     history: list[Event] = []
 

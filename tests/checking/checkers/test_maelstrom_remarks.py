@@ -17,6 +17,8 @@ from rashomon.harness.campaign.checks import run_checkers
 from tests.checking.checkers.test_isolation import events
 from tests.support.scripted_traffic import ScriptedTraffic
 
+pytestmark = pytest.mark.slow
+
 
 def gaps_of(history: Any, model: str) -> list[MaelstromGap]:
     (finding,) = add_maelstrom_remarks(check(history, model)).findings

@@ -53,7 +53,7 @@ def test_published_paths_of_models_keep_working(path: str, name: str) -> None:
     assert MODELS[f"{PACKAGE}.{path}"].name == name
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_valid_check_loads_the_algorithms_of_one_model_and_no_explanations() -> None:
     program = (
         "import sys; from rashomon import check;"

@@ -133,6 +133,7 @@ def random_step(name: str, rng: random.Random, state: Any, number: int) -> tuple
     return f, value, after, result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SEQUENTIAL_MODELS)
 def test_a_model_agrees_with_its_reference(name: str) -> None:
     """In random runs the model accepts the right result only."""

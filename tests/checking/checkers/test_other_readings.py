@@ -15,6 +15,7 @@ from rashomon.common.errors import BadInput
 from tests.support.typed_transactions import rashomon
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["NOT_FOUND", "fehlt", "-1"])
 @pytest.mark.parametrize(
     ("rows", "is_suggested"),
@@ -55,6 +56,7 @@ def check_jepsen(directory: Path, *completions: str) -> CheckResult:
     return check(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "reason", [":error :empty", ":value :exhausted", ':error "Queue is empty."', ":error [:empty]"]
 )
@@ -63,12 +65,14 @@ def test_a_dequeue_that_fails_with_an_empty_queue_is_an_observation(tmp_path: Pa
     assert check_jepsen(tmp_path, ":type :ok, :value 1", f":type :fail, {reason}").verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("empty", ["dequeue,,EMPTY", "dequeue,,,fail,queue.Empty", "dequeue,,,,NoSuchElementException"])
 def test_a_row_can_say_that_the_queue_was_empty(tmp_path: Path, empty: str) -> None:
     assert check_rows(tmp_path, "enqueue,1", empty).verdict == "violation"
     assert check_rows(tmp_path, "enqueue,1", "dequeue,,1", empty).verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reason", "verdict"), [("", "unknown"), ("leer", "unknown"), ("timeout", "valid"), ("connection refused", "valid")]
 )
@@ -79,6 +83,7 @@ def test_other_failed_dequeues_count_if_they_could_hide_a_loss(tmp_path: Path, r
     assert check_rows(tmp_path, *enqueued, "dequeue,,2", failure).verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "as_recorded"),
     [
@@ -105,6 +110,7 @@ def test_the_options_that_unknown_names_give_the_two_verdicts(
     assert exit_codes == ([0, 1] if as_recorded == "valid" else [1, 0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "verdict"),
     [
@@ -132,11 +138,13 @@ def test_words_and_numbers_that_leave_no_doubt(tmp_path: Path, rows: list[str], 
     assert check_rows(tmp_path, *rows).verdict == verdict
 
 
+@pytest.mark.slow
 def test_a_second_delivery_gets_advice(tmp_path: Path) -> None:
     result = check_rows(tmp_path, "enqueue,1", "dequeue,,1", "dequeue,,1")
     assert "delivery: at-least-once" in result.statistics["warning"]
 
 
+@pytest.mark.slow
 def test_a_meaning_may_be_a_pattern_and_must_have_an_effect(tmp_path: Path) -> None:
     rows = ["write,1", "read,,1", "read,,,fail,key 7 not found"]
     assert check_rows(tmp_path, *rows, means={"*not found": "null"}).verdict == "violation"
@@ -156,6 +164,7 @@ def write_events(directory: Path, *operations: tuple[int, str, object, object]) 
     return path
 
 
+@pytest.mark.slow
 def test_a_read_of_nil_alone_proves_no_violation(tmp_path: Path) -> None:
     lost = [(0, "write", 1, 1), (1, "read", "nil", "nil")]
     path = write_events(tmp_path, *lost)
@@ -164,6 +173,7 @@ def test_a_read_of_nil_alone_proves_no_violation(tmp_path: Path) -> None:
     assert check(write_events(tmp_path, *lost, (0, "write", 2, 2), (1, "read", "nil", 1))).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_unmarked_final_reads_alone_prove_no_violation(tmp_path: Path) -> None:
     path = write_events(tmp_path, (0, "add", 1, 1), (0, "read", "nil", [1]), (1, "read", "nil", []))
     assert check(path, "eventual-set").verdict == "unknown"
@@ -172,6 +182,7 @@ def test_unmarked_final_reads_alone_prove_no_violation(tmp_path: Path) -> None:
     assert check(path, "eventual-set").verdict == "violation"
 
 
+@pytest.mark.slow
 def test_rounded_times_matter_only_if_real_time_does() -> None:
     def rows(*operations: dict[str, Any], returned: float = 1.76e9) -> list[dict[str, Any]]:
         return [{"process": number, "call": 1.76e9, "return": returned, **row} for number, row in enumerate(operations)]
@@ -196,6 +207,7 @@ def test_the_limits_of_queue_histories_are_named(tmp_path: Path, model: str, mes
         check_rows(tmp_path, "enqueue,1", "drain,,[1]", model=model)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nothing", ["false", "0", "[]", "{}"])
 def test_an_empty_value_may_stand_for_an_empty_stack(tmp_path: Path, nothing: str) -> None:
     rows = "push,4", "pop,,4", f"pop,,{nothing}"
@@ -220,6 +232,7 @@ def test_an_operation_that_is_not_ok_may_have_taken_effect(field: str, seen: int
     assert check(history).verdict == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transactions", "verdict"),
     [
@@ -242,6 +255,7 @@ def test_each_register_of_transactions_may_have_its_own_initial_value(transactio
         assert check(history, "serializable", literal=True).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("last", "verdict"), [(90, "unknown"), (100, "violation")])
 def test_each_key_may_have_its_own_initial_value(last: int, verdict: str) -> None:
     operations = [
@@ -255,6 +269,7 @@ def test_each_key_may_have_its_own_initial_value(last: int, verdict: str) -> Non
     assert check(history).verdict == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("last", "verdict"),
     [

@@ -19,6 +19,8 @@ from tests.support.every_order import JsonOperation, has_order, service
 from tests.support.small_histories import random_history
 from tests.support.soundness import history_count, report
 
+pytestmark = pytest.mark.long
+
 
 def generate_history(
     rng: random.Random, name: str
@@ -29,7 +31,6 @@ def generate_history(
     return history, list(record_from(history).operations), initial, MODELS[name](initial)  # type: ignore[call-arg]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv"])
 def test_a_stale_value_is_a_violation(name: str) -> None:
     rng = random.Random(name)
@@ -47,7 +48,6 @@ def test_a_stale_value_is_a_violation(name: str) -> None:
     report(f"stale values, {name}", wanted, wanted - violations)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv"])
 def test_a_contradiction_among_the_last_operations_is_a_violation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(last_operations, "_INITIAL_WIDTH", 1)

@@ -258,11 +258,13 @@ def test_a_failover_that_outlasts_its_fault_passes_and_says_so(parts, leader_rol
     assert result.sentence.endswith("took 2.060 s and ended only after the fault was healed")
 
 
+@pytest.mark.slow
 def test_delays_that_cannot_explain_the_result_change_nothing():
     assert check({"failover_seconds": 3}, *FAILOVER, delays((2.5, 2.6), (8, 9))).verdict == "violation"
     assert check({"failover_seconds": 5}, *FAILOVER, delays((2.5, 3.2))).verdict == "valid"
 
 
+@pytest.mark.slow
 def test_limits_apply_to_reads_or_writes_alone():
     parts = *FAILOVER, steady(0.02, 10, f="read")
     limits = {"outage_seconds": 1, "success_rate": 0.75}

@@ -193,7 +193,7 @@ def unknown_adds(deltas: list[int], total: int) -> list[dict[str, Any]]:
     return [*rows, {"f": "read", "result": total, "call": 1, "return": 2, "final": True}]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_thousands_of_unknown_adds_are_checked_exactly() -> None:
     deltas = [-10, 4, 6] * 700
     verdicts = [check(unknown_adds(deltas, total), "eventual-counter").verdict for total in (-6996, -6998, 11, 7002)]
@@ -290,6 +290,7 @@ SERVICES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("f", "model", "stale", "right"), SERVICES)
 @pytest.mark.parametrize(("name", "mark"), [("history.edn", FINAL), ("history.edn", ""), ("history.txt", "")])
 def test_maelstrom_files_are_checked_by_their_final_reads(
@@ -322,6 +323,7 @@ def test_unmarked_reads_without_a_pause_prove_no_violation(tmp_path: Path) -> No
     assert check(maelstrom_file(file, "broadcast", ("[]", "[7]", "[]"), FINAL, pause=0)).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "mark"), [("history.edn", FINAL), ("history.edn", ""), ("history.txt", "")])
 def test_a_correct_broadcast_is_not_accused_wherever_its_file_ends(tmp_path: Path, name: str, mark: str) -> None:
     file = maelstrom_file(tmp_path / name, "broadcast", ("[]", "[7]", "[7]"), mark)
@@ -348,6 +350,7 @@ def test_the_whole_response_to_an_echo_is_unwrapped(tmp_path: Path) -> None:
         assert check(file).verdict == verdict
 
 
+@pytest.mark.slow
 def test_final_marks_are_read_from_tables_and_survive_conversion(tmp_path: Path) -> None:
     table = tmp_path / "history.csv"
     table.write_text("f,value,result,call,return,final?\nadd,7,,0,1,\nread,,0,2,3,TRUE\n")

@@ -15,8 +15,10 @@ from tests.support.rule_references import NEVER, RULE_REFERENCES, Call, eventual
 from tests.support.soundness import history_count, report
 from tests.support.verdicts import verdict_of_checker
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
+@pytest.mark.long
 @pytest.mark.parametrize("name", RULE_REFERENCES)
 def test_a_rule_model_agrees_with_brute_force(name: str) -> None:
     reference, wanted = RULE_REFERENCES[name], history_count(300)
@@ -50,7 +52,7 @@ def stable_latencies(calls: list[Call]) -> list[float]:
     return sorted(latencies)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_stable_latencies_agree_with_brute_force() -> None:
     stale = 0
     for seed in range(history_count(300)):

@@ -80,7 +80,7 @@ def as_unknown(row: JsonOperation) -> JsonOperation:
     return row if row["type"] == "fail" else {**row, "type": "info", "result": None}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_verdicts_and_findings_agree_with_brute_force() -> None:
     print(f"RASHOMON_SEED={SEED}")
     rng, seen = random.Random(SEED), Counter[str]()
@@ -98,7 +98,7 @@ def test_verdicts_and_findings_agree_with_brute_force() -> None:
     assert min(seen["valid"], seen["violation"]) > seen.total() / 4
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_sequential_implies_causal_and_linearizable_implies_sequential() -> None:
     print(f"RASHOMON_SEED={SEED}")
     rng, seen = random.Random(SEED), Counter[tuple[str, ...]]()
@@ -141,6 +141,7 @@ CONCURRENT = "1 w x a, 2 w x b, 3 r x b, 4 r x a, 3 r x a, 4 r x b"
 CAUSED = "1 w x a, 2 r x a, 2 w x b, 3 r x b, 4 r x a, 3 r x a, 4 r x b"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("history", "strongest"),
     [
@@ -168,6 +169,7 @@ def test_the_strongest_model_of_the_examples(history: str, strongest: str | None
         )
 
 
+@pytest.mark.slow
 def test_a_finding_contains_only_the_operations_that_prove_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sequential, "MAX_STEPS", 5_000)  # too few for all keys at once
     noise = ", ".join(
@@ -189,6 +191,7 @@ def test_a_process_keeps_its_order_at_equal_times() -> None:
     assert run_check([write, {**read, "call": write["return"]}]).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_final_reads_are_processes_of_their_own() -> None:
     events: list[Any] = []
     for row in rows_of("1 w x a, 2 r x a, 2 r x -"):
@@ -203,6 +206,7 @@ def test_final_reads_are_processes_of_their_own() -> None:
 # ---- limits
 
 
+@pytest.mark.slow
 def test_beyond_its_limits_the_verdict_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     long = ", ".join(f"5 w z v{number}" for number in range(MAX_OPERATIONS))
     result = check(rows_of(f"{long}, {CONCURRENT}"), consistency="sequential")
@@ -213,12 +217,14 @@ def test_beyond_its_limits_the_verdict_is_unknown(monkeypatch: pytest.MonkeyPatc
     assert run_check(rows_of(CONCURRENT)).verdict == "unknown"
 
 
+@pytest.mark.slow
 def test_a_finding_says_if_a_limit_was_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sequential, "MAX_STEPS", run_check(rows_of(CAUSED)).statistics["steps"])
     (finding,) = run_check(rows_of(CAUSED)).findings
     assert not finding.minimal and snapshot("The checker reached a limit") in wording(finding.sentence)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("history", "initial"), [(f"{CONCURRENT}, 1 w y a, 1 w y a", None), (f"{CONCURRENT}, 1 r y zero", "zero")]
 )

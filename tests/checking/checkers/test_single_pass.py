@@ -59,7 +59,7 @@ def one_by_one(name: str, *done: tuple[int, str, Any, Any]) -> CheckResult:
     return check_steps(name, *steps)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", CHECKER_BY_MODEL)
 @pytest.mark.parametrize("length", [4, 8])
 def test_a_linearizable_history_is_never_reported_as_a_violation(model: str, length: int) -> None:

@@ -191,7 +191,7 @@ def truth(rng: random.Random) -> tuple[list[Op], list[tuple[float, float]]]:
     return operations, stale
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_certain_and_possible_staleness_bound_the_true_staleness() -> None:
     informative = 0
     for seed in range(1_500):

@@ -76,6 +76,7 @@ def test_a_finding_states_which_change_was_missed_by_which_read(name):
     assert finding.omission == Omission("n2", 4, 2, rows[1][1], "n1")
 
 
+@pytest.mark.slow
 def test_an_isolation_finding_states_its_transactions_by_their_indexes_in_the_run():
     append, read = [["append", "x", 1]], [["r", "x", None]]
     rows = [
@@ -138,6 +139,7 @@ def test_a_loss_that_an_earlier_read_shows_also_names_a_final_read():
     assert loss.sentence.splitlines()[-1] == "In the final reads, p5 read 1 (n5) between 9.000 s and 10.000 s."
 
 
+@pytest.mark.slow
 def test_an_append_that_no_transaction_of_a_run_has_read_is_not_lost_without_final_reads():
     append, read = [["append", "x", 1]], [["r", "x", None]]
     checker = CHECKERS["isolation"]()
@@ -158,6 +160,7 @@ def test_no_fact_depends_on_the_wording(monkeypatch, rows):
 # ---- read skew or stale read
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", ["append", "w"])
 @pytest.mark.parametrize("level", ["strong-session-snapshot-isolation", "strict-serializable"])
 def test_a_reader_that_began_before_the_missed_write_has_a_read_skew(write, level):
@@ -171,6 +174,7 @@ def test_a_reader_that_began_before_the_missed_write_has_a_read_skew(write, leve
     assert [finding.anomaly for finding in check(history, level).findings] == ["read skew"]
 
 
+@pytest.mark.slow
 def test_a_fractured_read_of_registers_is_a_read_skew():
     history = [
         {"process": 0, "value": [["w", "x", 1]], "call": 1, "return": 2},

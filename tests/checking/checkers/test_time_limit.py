@@ -39,6 +39,7 @@ def one_by_one(*calls: tuple[str, int]) -> list[dict[str, Any]]:
     ]
 
 
+@pytest.mark.slow
 def test_reading_a_file_counts(tmp_path: Path, clock: Clock) -> None:
     path = tmp_path / "history.csv"
     path.write_text("f,value,call,return\n" + "".join(f"write,{n},{2 * n},{2 * n + 1}\n" for n in range(5000)))

@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.tiny_checker import NEVER, ClientOperation, unexplained_keys
 
+pytestmark = pytest.mark.slow
+
 
 def op(f: str, value: Any, result: Any, call: int, end: int, type: Any = "ok") -> ClientOperation:
     return ClientOperation("c", f, "x", value, call, NEVER if type == "info" else end, type, result)

@@ -364,7 +364,7 @@ CELLS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("layout", "kind", "defect"), CELLS)
 def test_a_defect_has_the_same_effect_everywhere(
     tmp_path: Path, layout: str, kind: str, defect: Callable[[Case], None]

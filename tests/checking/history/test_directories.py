@@ -37,6 +37,7 @@ def store(tmp_path: Path) -> Path:
     return store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_edn", [True, False])
 @pytest.mark.parametrize("name", [".", "latest", "current", "lin-kv", "lin-kv/latest", f"lin-kv/{NEW}"])
 def test_the_latest_run_is_checked(store: Path, name: str, has_edn: bool) -> None:
@@ -54,6 +55,7 @@ def test_an_older_run_can_be_named(store: Path) -> None:
     assert check(store / "lin-kv" / OLD).verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("later", ["20260101T050000.000-0500", "20260101T020000.000Z", "20260101T020000"])
 def test_the_latest_run_is_found_across_time_zones(tmp_path: Path, later: str) -> None:
     write_run(tmp_path / "test" / "20260101T100000.000+0900", WRONG_READ[:2])
@@ -61,6 +63,7 @@ def test_the_latest_run_is_found_across_time_zones(tmp_path: Path, later: str) -
     assert check(tmp_path).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_a_copied_store_needs_no_links(store: Path) -> None:
     for link in (store / "current", store / "lin-kv" / "latest", store / "latest"):
         link.unlink()
@@ -95,6 +98,7 @@ EMPTY_READ = [(0, "invoke", "read", "nil"), (0, "ok", "read", "[]")]
 ONLY_ADD = [(0, "invoke", "add", 1), (0, "ok", "add", 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("test", "events", "model"),
     [
@@ -115,12 +119,14 @@ def test_the_name_of_a_test_chooses_among_the_models_that_fit(
     assert check(tmp_path).statistics["model"] == model
 
 
+@pytest.mark.slow
 def test_the_log_of_a_copied_run_names_its_workload(tmp_path: Path) -> None:
     write_run(tmp_path / "copy", ONLY_ADD)
     (tmp_path / "copy" / "jepsen.log").write_text("Running test:\n{:args []\n :workload :g-counter\n :rate 5}\n")
     assert check(tmp_path / "copy").statistics["model"] == "eventual-counter"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("level", "verdict"), [("strict-serializable", "violation"), ("serializable", "valid")])
 def test_the_log_names_the_required_isolation_level(tmp_path: Path, level: str, verdict: str) -> None:
     steps = enumerate(["[[:w 1 5]]", "[[:r 1 nil]]"])
@@ -131,6 +137,7 @@ def test_the_log_names_the_required_isolation_level(tmp_path: Path, level: str, 
     assert check(tmp_path / "run", "read-committed").verdict == "valid"
 
 
+@pytest.mark.slow
 def test_a_run_of_rashomon_names_its_workload(tmp_path: Path) -> None:
     (tmp_path / "run.yaml").write_text("workload: {name: counter}\n")
     lines = [f'{{"process": 0, "type": "{kind}", "f": "add", "value": 1}}\n' for kind in ("invoke", "ok")]
@@ -144,6 +151,7 @@ def test_the_model_of_every_workload_of_single_operations_is_known() -> None:
     assert {name: model_of_workload(name) for name in models} == models
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("logged", "verdict"), [('{"a" [[0 7]]}', "valid"), ("{}", "violation"), (None, "unknown")])
 def test_responses_that_history_edn_lacks_are_taken_from_history_txt(
     tmp_path: Path, logged: str | None, verdict: str

@@ -67,6 +67,7 @@ def test_times_may_be_floats_or_dates(tmp_path: Path, model: str, kind: str, clo
         check(history(0.5, 0.75, 0, 0.25), model)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrong", ["soon", 5, "2026-03-02T10:00:02", True])
 def test_times_have_one_form(tmp_path: Path, wrong: Any) -> None:
     times = ["2026-03-02T10:00:00Z", "2026-03-02T10:00:01Z", wrong, "2026-03-02T10:00:03Z"]
@@ -74,12 +75,14 @@ def test_times_have_one_form(tmp_path: Path, wrong: Any) -> None:
         check(write(tmp_path, "jsonl", timed(STALE_READS[STRICT], times)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["list", "jsonl", "json", "edn"])
 @pytest.mark.parametrize("times", [(1000, 999, 2000, 3000), (-9, -8, -7, -6), (None, 5, None, 7)])
 def test_times_of_transactions_may_be_swapped_negative_or_missing(tmp_path: Path, kind: str, times: Any) -> None:
     assert check(source(tmp_path, kind, timed(events("x:1 | x~1"), times)), STRICT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", STALE_READS)
 @pytest.mark.parametrize("kind", ["list", "jsonl"])
 @pytest.mark.parametrize("process", ["nemesis", "harness"])
@@ -91,6 +94,7 @@ def test_only_clients_need_times(tmp_path: Path, model: str, kind: str, process:
     assert sorted(operation["call"] for operation in finding.operations) == [10, 30]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["list", "jsonl", "edn"])
 def test_completions_are_sorted_only_within_a_process(tmp_path: Path, kind: str) -> None:
     completions = timed(events("x:1 | x~1")[2:], (50 * 10**9, 10 * 10**9))

@@ -304,6 +304,7 @@ def is_rejection(operation: HistoryOperation) -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", REFERENCES)
 def test_the_events_of_a_record_are_its_operations(name: str) -> None:
     chance = random.Random(name)
@@ -385,6 +386,7 @@ def test_operation_maps_keep_results_that_jepsen_cannot_express(
     assert short(open_history(tmp_path / "x.edn").read().operations) == [(0, f, "", value, result, "ok")]
 
 
+@pytest.mark.slow
 def test_reads_that_were_called_with_their_results_are_converted_without(tmp_path: Path) -> None:
     lines = [
         "{:process 0, :type :invoke, :f :read, :value 4}",
@@ -404,6 +406,7 @@ def test_reads_that_were_called_with_their_results_are_converted_without(tmp_pat
     assert short(open_history(converted).read().operations)[0] == (0, "read", "", 4, 6, "ok")
 
 
+@pytest.mark.slow
 def test_converting_a_porcupine_log_prints_the_initial_value(tmp_path: Path) -> None:
     (tmp_path / "in").write_text(
         '{:process 0, :type :invoke, :f :get, :key "a", :value nil}\n{:process 0, :type :ok, :f :get, :key "a", :value ""}\n'
@@ -564,6 +567,7 @@ def test_a_text_that_begins_with_a_hash_is_not_taken_for_edn(tmp_path: Path, tex
     assert "not a history in any known format" not in error_message(tmp_path, text, name="history.edn")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", first_is_fast(FORMATS))
 def test_junk_is_rejected_or_empty_in_every_format(tmp_path: Path, format: str) -> None:
     seed = 5
@@ -611,7 +615,7 @@ def test_json_values_survive_edn(value: Any) -> None:
     assert edn.loads(edn.dumps(value)) == value
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=40)
 @given(JSON_VALUES)
 def test_json_values_survive_a_cell(value: Any) -> None:
@@ -646,6 +650,7 @@ def test_edn_values(text: str, value: Any) -> None:
     assert edn.loads(text) == value
 
 
+@pytest.mark.slow
 def test_edn_is_read_the_same_however_it_is_cut(monkeypatch: Any) -> None:
     whole = list(edn.read_items(StringIO(EDN)))
     assert [line for line, _ in whole] == [2, 3, 4, 6, 7, 8, 9, 10, 11]
@@ -683,7 +688,7 @@ def edn_outcome(text: str) -> tuple[str, str]:
     return repr(found), ""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_translation_of_edn_to_json_agrees_with_the_token_parser(monkeypatch: Any) -> None:
     def reject(text: str) -> None:
         raise ValueError
@@ -723,6 +728,7 @@ def test_edn_with_two_values_is_not_read_as_a_single_value() -> None:
             edn.loads(text)
 
 
+@pytest.mark.slow
 def test_readers_stream(tmp_path: Path) -> None:
     """If the end of a file is corrupt, the reader yields everything before it first."""
     endless = "".join(

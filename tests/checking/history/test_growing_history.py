@@ -11,6 +11,7 @@ import pytest
 from rashomon.checking.history.events import HistoryWriter, SavedHistory
 
 
+@pytest.mark.slow
 def test_each_event_is_read_once_wherever_the_file_ended(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     text = '{"index":0}\n{"index":1}\n'

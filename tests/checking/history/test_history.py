@@ -30,6 +30,7 @@ def test_an_event_is_in_the_file_when_append_returns(tmp_path: Path) -> None:
     history.close()
 
 
+@pytest.mark.slow
 def test_index_order_is_time_order_with_many_threads(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     history.start_clock()
@@ -146,6 +147,7 @@ def test_the_notes_and_faults_of_a_long_history_need_no_further_pass(
     assert non_client_events(history) == non_client_events(events) == [events[0], events[-1]]
 
 
+@pytest.mark.slow
 def test_cycles_are_collected_although_the_collector_was_often_paused() -> None:
     class Node:
         itself: Node

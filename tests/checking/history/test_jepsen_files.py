@@ -68,6 +68,7 @@ def test_logs_of_every_generation_are_read(tmp_path: Path, logger: str, name: st
     assert operations(tmp_path / name) == [(0, "write", "", 1, None, "ok"), (1, "read", "", None, 1, "ok")]
 
 
+@pytest.mark.slow
 def test_a_log_may_begin_with_thousands_of_messages(tmp_path: Path) -> None:
     setup = "2021-02-26 23:39:01,300{GMT}\tINFO\t[jepsen node n1] jepsen.os.debian: Installing #{curl}\n" * 1000
     messages = (
@@ -77,6 +78,7 @@ def test_a_log_may_begin_with_thousands_of_messages(tmp_path: Path) -> None:
     assert len(operations(tmp_path / "jepsen.log")) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("logger", LOGGERS)
 def test_a_cas_that_fails_without_an_error_did_not_happen(tmp_path: Path, logger: str) -> None:
     """Only the logs of etcd from 2014 mean that it found another value."""
@@ -176,6 +178,7 @@ def test_an_operation_that_did_not_succeed_may_have_its_error_as_value(tmp_path:
     assert operations(tmp_path / "history.edn") == [(1, "write", "7", 1, None, "info")]
 
 
+@pytest.mark.slow
 def test_a_truncated_log_proves_nothing_by_its_last_line_in_any_format(tmp_path: Path) -> None:
     text = log("0 :invoke :write 12|0 :ok :write 12|1 :invoke :read nil|1 :ok :read 12")
     (tmp_path / "history.txt").write_text(text[:-2])
@@ -194,6 +197,7 @@ def test_a_time_of_minus_one_means_no_time(tmp_path: Path) -> None:
         assert [operation.call_ns for operation in found] == [round(1e9 * second) for second in seconds]
 
 
+@pytest.mark.slow
 def test_the_binary_file_of_jepsen_is_named(tmp_path: Path) -> None:
     (tmp_path / "test.jepsen").write_bytes(b"JEPSEN\x00\x00\x00\x01" + bytes(range(256)))
     completed = CliRunner().invoke(main, ["check", str(tmp_path / "test.jepsen")])
@@ -201,6 +205,7 @@ def test_the_binary_file_of_jepsen_is_named(tmp_path: Path) -> None:
     assert snapshot("check the history.edn next to it") in wording(completed.stderr)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "history",
     [
@@ -218,6 +223,7 @@ def test_transactions_are_not_taken_for_operations_of_another_model(tmp_path: Pa
         assert check(tmp_path / name).statistics["strongest"] == ["strict-serializable"]
 
 
+@pytest.mark.slow
 def test_keys_of_every_kind_are_converted(tmp_path: Path) -> None:
     history = returned('write [7 1]|write ["7 a" 2]|write [[:a 1] 3]|read [[:a 1] nil] -> [[:a 1] 3]')
     (tmp_path / "in.edn").write_text(maps(history))
@@ -296,6 +302,7 @@ def go(client: int, op: object, value: str, call: int, returned: int, output: ob
 PUT = go(0, "put", "1", 0, 10, {"Value": ""})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", ["lines", "list", "indented"])
 @pytest.mark.parametrize(
     ("history", "verdict"),

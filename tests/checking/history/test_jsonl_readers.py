@@ -13,6 +13,8 @@ from msgspec.structs import astuple
 from rashomon.checking.history.formats import jsonl, open_history, reader
 from rashomon.common.errors import BadInput
 
+pytestmark = pytest.mark.long
+
 LINES = (int(os.environ.get("RASHOMON_SOUNDNESS", 0)) and 100_000) or 5_000
 ODD_VALUES = r"""
 null 0 1 1.0 true false -0 -0.0 1e3 1E400 -1e400 0.1 1e-400 17 0.12345678901234567890123 01 [1,] 'x' NaN Infinity
@@ -83,7 +85,6 @@ def read(path: Path) -> str | list[Any]:
     return [repr(astuple(operation)) for operation in (*record.operations, *record.failed)]
 
 
-@pytest.mark.slow
 def test_both_readers_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seed = random.randrange(10**9)
     print(f"seed {seed}")

@@ -24,6 +24,7 @@ def committed(process: int, *steps: list[Any]) -> list[dict[str, Any]]:
     return [{"type": kind, "process": process, "f": "txn", "value": steps} for kind in ("invoke", "ok")]
 
 
+@pytest.mark.slow
 def test_a_version_that_is_not_an_integer(tmp_path: Path) -> None:
     assert error_of(tmp_path, committed(0, ["w", "x", 1, 1.5]), "serializable") == snapshot(
         'history.jsonl:2: the version in the step ["w", "x", 1, 1.5] is not an integer'

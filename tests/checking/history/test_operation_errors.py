@@ -43,7 +43,7 @@ def test_stored_errors_are_parsed_and_written_unchanged(text: str, error: Operat
     assert str(error) == text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(
     st.sampled_from(["KeyError", "NotLeader", "E2"]),
     st.text(),
@@ -109,6 +109,7 @@ def test_only_a_new_connection_counts_as_a_connect_failure() -> None:
     assert OperationError.parse(f"NotDone: {text}").while_connecting
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", first_is_fast(["clients.py", "http_requests.py"]))
 def test_the_programs_load_the_format_without_rashomon(program: str) -> None:
     path = Path(clients.__file__).with_name(program)

@@ -57,6 +57,7 @@ def test_unknown_outcomes_stay_pending_and_failures_are_kept_separately() -> Non
     assert [operation.process for operation in record.failed] == [2]
 
 
+@pytest.mark.slow
 def test_events_of_nemesis_and_harness_are_skipped() -> None:
     record = pair_events(
         events(

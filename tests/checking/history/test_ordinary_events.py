@@ -95,7 +95,7 @@ def read(path: Path, format: str, are_transactions: bool, whole: bool) -> str:
     return repr((operations, replace(record, operations=[], failed=[]), list(record.lines), collector.added))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("are_transactions", [False, True], ids=["operations", "transactions"])
 @pytest.mark.parametrize("format", FORMATS)
 def test_both_readers_agree(

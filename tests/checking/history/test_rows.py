@@ -45,6 +45,7 @@ def run_check(tmp_path: Path, text: str | bytes, name: str = "history.csv") -> t
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -66,6 +67,7 @@ def test_a_missing_response_or_a_missing_value_is_not_a_violation(tmp_path, text
     assert (code, result[:5]) == (0, "valid")
 
 
+@pytest.mark.slow
 def test_an_operation_certainly_did_not_happen_only_if_its_type_says_so(tmp_path):
     table = "f,value,result,call,return,type,error\nwrite,1,,0,1,{},{}\nread,,1,4,5,,\n"
     for kind, error, code in (
@@ -81,12 +83,14 @@ def test_an_operation_certainly_did_not_happen_only_if_its_type_says_so(tmp_path
         assert run_check(tmp_path, table.format(kind, error))[0] == code, (kind, error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("counts", "code"), [((1, 0), 0), ((0, 1), 1), ((0, 0), 3)])
 def test_a_delete_may_return_a_count_but_not_a_status(tmp_path, counts, code):
     table = "f,key,value,result,call,return\nput,a,5,,0,1\ndelete,a,,{},2,3\ndelete,a,,{},4,5\nget,a,,,6,7\n"
     assert run_check(tmp_path, table.format(*counts))[0] == code
 
 
+@pytest.mark.slow
 def test_a_string_that_looks_like_an_error_is_a_value_if_a_client_wrote_it(tmp_path):
     table = "f,value,result,call,return\nwrite,{},,0,1\nwrite,2,,2,3\nread,,{},4,5\n"
     assert run_check(tmp_path, table.format("failed", "failed"))[0] == 1
@@ -126,6 +130,7 @@ def test_a_write_under_a_lock_that_returned_false_was_rejected(model):
     assert (statistics["writes_after_lease"], statistics["writes_rejected"]) == (1, 1)
 
 
+@pytest.mark.slow
 def test_a_written_word_that_also_means_null_is_rejected_if_it_matters(tmp_path):
     table = "f,value,result,call,return\nwrite,None,,0,1\nread,,{},2,3\n"
     code, _, output = run_check(tmp_path, table.format("None"))
@@ -141,6 +146,7 @@ def test_a_written_word_that_also_means_null_is_rejected_if_it_matters(tmp_path)
     assert run_check(tmp_path, table.replace("None", "null").format("None"))[0] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "notes"),
     [
@@ -190,6 +196,7 @@ def times(spell: Callable[[int], Any], table: str = STALE) -> str:
 NOON = datetime(2026, 3, 2, 12, tzinfo=timezone(timedelta(hours=2)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spell", "notes"),
     [
@@ -210,6 +217,7 @@ def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
     assert "read 1 between 4.000 s and" in result or "read 1 between 4.500 s and" in result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -231,6 +239,7 @@ def test_ambiguous_input_is_rejected(tmp_path, text, message):
     assert (code, message in wording(output)) == (3, True), output
 
 
+@pytest.mark.slow
 def test_times_that_most_operations_share_prove_nothing(tmp_path):
     code, output, _ = run_check(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
     assert (
@@ -240,6 +249,7 @@ def test_times_that_most_operations_share_prove_nothing(tmp_path):
     ) == (2, True, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", first_is_fast([1 << 16, 50]))
 def test_lists_in_json(tmp_path, monkeypatch, size):
     monkeypatch.setattr("rashomon.checking.history.formats.jsonl._BLOCK_BYTES", size)
@@ -271,6 +281,7 @@ def test_lists_in_json(tmp_path, monkeypatch, size):
     assert (code, snapshot("this object contains the list 'ops'") in wording(output)) == (3, True)
 
 
+@pytest.mark.slow
 def test_events_in_json_whose_value_is_the_result(tmp_path):
     history = [("write", 1, 1), ("cas", [1, 2], [1, 2]), ("read", None, 2), ("read", None, 1)]
     events = [
@@ -298,6 +309,7 @@ def test_lists_of_pandas_and_of_datetimes():
     assert check([{**rows[0], "return": NOON}, {**rows[1], "call": NOON + timedelta(seconds=1)}]).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_a_last_row_without_a_line_break_proves_no_more_than_it_can(tmp_path):
     """Its last time may lack digits, its other values may not."""
     table = "f,value,result,call,return\nwrite,1,,0,1\nread,,1,30,40\nwrite,2,,2,{}"
@@ -306,6 +318,7 @@ def test_a_last_row_without_a_line_break_proves_no_more_than_it_can(tmp_path):
     assert run_check(tmp_path, "f,value,call,return,result\nwrite,1,0,1,\nread,,2,3,12")[0] == 2
 
 
+@pytest.mark.slow
 def test_a_terminal_without_the_letters_of_a_value_gets_escapes(tmp_path):
     (tmp_path / "x.csv").write_text("f,value,result,call,return\nwrite,1,,0,1\nread,,é🎉,2,3\n")
     for options in ([], ["--explain"]):
@@ -315,6 +328,7 @@ def test_a_terminal_without_the_letters_of_a_value_gets_escapes(tmp_path):
     assert json.loads(completed.stdout_bytes)[0]["findings"][0]["operations"][0]["result"] == "é🎉"
 
 
+@pytest.mark.slow
 def test_strings_in_windows_encodings_stay_distinct(tmp_path):
     table = "f,value,result,call,return\nwrite,à,,0,1\nread,,{},2,3\n"
     for read, code in (("à", 0), ("é", 1)):
@@ -334,7 +348,7 @@ def test_a_binary_file_is_rejected_with_advice(tmp_path, magic, message):
     assert (code, message in wording(output)) == (3, True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_user_defined_functions_keep_their_results(tmp_path):
     (tmp_path / "bank.py").write_text(
         "from rashomon import Model\n\n\nclass Bank(Model):\n    functions = {'put': 'the result says failed'}\n\n"
@@ -404,7 +418,7 @@ def shape(record: PairedOperations) -> list[Any]:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_spelling_of_a_history_reads_the_same(tmp_path):
     seed = random.randrange(10**9)
     print(f"seed {seed}")
@@ -427,6 +441,7 @@ def test_every_spelling_of_a_history_reads_the_same(tmp_path):
             assert shape(open_history(tmp_path / name).read()) == clean, text
 
 
+@pytest.mark.slow
 def test_a_table_is_converted_the_same_way_as_it_is_checked(tmp_path):
     table = (
         "f,value,result,call,return,error\nwrite,1,OK,0,1,\nwrite,2,timeout,2,3,\nread,,1,4,5,\nread,,,6,7,refused\n"
@@ -437,6 +452,7 @@ def test_a_table_is_converted_the_same_way_as_it_is_checked(tmp_path):
         assert check(tmp_path / format).verdict == "valid", format
 
 
+@pytest.mark.slow
 def test_operation_maps_without_a_last_line_break_keep_their_times(tmp_path):
     events = [
         "invoke :f :write :value 1",

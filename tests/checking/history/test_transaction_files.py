@@ -50,6 +50,7 @@ AS_SAVED = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", first_is_fast([TABLE, *AS_SAVED]))
 def test_a_handwritten_table_is_checked(tmp_path: Path, text: str) -> None:
     (tmp_path / "history.csv").write_text(text)
@@ -155,7 +156,7 @@ def test_a_transaction_without_an_end_may_have_happened(tmp_path: Path) -> None:
     assert check(file, "strict-serializable").verdict == "valid"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "csv"])
 def test_transactions_are_converted(tmp_path: Path, kind: str) -> None:
     (tmp_path / "table.csv").write_text(TABLE)
@@ -181,6 +182,7 @@ def test_elle_gets_keywords_and_numbers(tmp_path: Path) -> None:
 # ---- programs
 
 
+@pytest.mark.slow
 def test_a_list_of_operations_is_checked() -> None:
     history = [
         {"process": 0, "value": [["append", "x", 1]], "call": 0, "return": 1},
@@ -194,6 +196,7 @@ def test_a_list_of_operations_is_checked() -> None:
         result.assert_valid()
 
 
+@pytest.mark.slow
 def test_transactions_keep_their_replicas(tmp_path: Path) -> None:
     (tmp_path / "history.csv").write_text("client,transaction,replica\nann,append x 1,n1\nbob,r x [1 1],n2\n")
     listed = [{**event, "replica": f"n{event['process'] + 1}"} for event in events("+x1 | x=1,1")]

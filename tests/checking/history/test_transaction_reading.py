@@ -174,6 +174,7 @@ def test_null_is_an_unwritten_value_if_registers_have_another_initial_value(init
     assert lost.findings[0].operations[0]["value"] == [["r", "x", None]]
 
 
+@pytest.mark.slow
 def test_findings_show_the_initial_value_that_was_read() -> None:
     (finding,) = check(serial([["w", "x", 1]], [["r", "x", 0]]), STRICT, initial=0).findings
     assert "read 0 in x" in finding.sentence
@@ -209,6 +210,7 @@ def test_a_completion_has_the_writes_of_its_invocation(tmp_path: Path, kind: str
             check(source)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("instead", [[["append", "x", [1]]], [["w", "x", 2]], [["r", "y", [1]]], []])
 def test_a_completion_has_the_reads_of_its_invocation(tmp_path: Path, instead: list[Any]) -> None:
     invocation, completion = serial([["append", "x", 1], ["r", "x", None]])
@@ -218,6 +220,7 @@ def test_a_completion_has_the_reads_of_its_invocation(tmp_path: Path, instead: l
             check(source)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["jsonl", "edn", "json"])
 def test_events_need_no_process_unless_they_overlap(tmp_path: Path, kind: str) -> None:
     def anonymous(overlapping: bool) -> Path:
@@ -245,6 +248,7 @@ def test_indexes_may_have_gaps_in_the_histories_of_elle_only(tmp_path: Path) -> 
         check(write(tmp_path, "jsonl", [{**event, "f": "transaction"} for event in history]), STRICT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("delay_ns", "is_accepted"), [(100, True), (50_000_000, True), (3_000_000_000, False)])
 def test_jepsen_may_record_an_event_slightly_late(tmp_path: Path, delay_ns: int, is_accepted: bool) -> None:
     start = 10**10
@@ -253,6 +257,7 @@ def test_jepsen_may_record_an_event_slightly_late(tmp_path: Path, delay_ns: int,
     assert rashomon("check", file, "--model", STRICT).exit_code == (0 if is_accepted else 3)
 
 
+@pytest.mark.slow
 def test_the_history_of_a_run_is_never_rejected_for_its_times() -> None:
     times = (50 * 10**9, 60 * 10**9, 5, -1)
     history = [{**event, "time": at} for event, at in zip(events("+x1 | x=", overlapping=False), times, strict=True)]
@@ -260,7 +265,7 @@ def test_the_history_of_a_run_is_never_rejected_for_its_times() -> None:
     assert [operation["index"] - 1 for operation in finding.operations] == [1, 3]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_quick_and_the_general_reader_of_json_lines_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def read(file: Path) -> str:
         try:
@@ -286,7 +291,7 @@ def test_the_quick_and_the_general_reader_of_json_lines_agree(tmp_path: Path, mo
     assert 50 < accepted < 300
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_the_longest_list_of_a_key_is_kept(tmp_path: Path) -> None:
     elements = list(range(1000, 3000))
     file = write(tmp_path, "jsonl", serial(*([["r", "x", elements[:length]]] for length in range(1800, 2000))))
@@ -333,6 +338,7 @@ def test_an_unknown_outcome_may_hide_a_computed_write(invoked: list[Any]) -> Non
         check(history("info", 2), STRICT)
 
 
+@pytest.mark.slow
 def test_indexes_may_have_gaps_after_an_event_of_jepsens_nemesis(tmp_path: Path) -> None:
     history = [{"process": "nemesis", "type": "info", "f": "start"}, *serial([["w", "x", 1]])]
     assert check(write(tmp_path, "jsonl", [{**event, "index": 2 * at} for at, event in enumerate(history)]), STRICT)
@@ -341,6 +347,7 @@ def test_indexes_may_have_gaps_after_an_event_of_jepsens_nemesis(tmp_path: Path)
 # ---- rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("header", ["txn,steps", "transaction,steps", "txn,transaction"])
 def test_a_column_next_to_the_steps_may_be_an_identifier(tmp_path: Path, header: str) -> None:
     result = check_text(tmp_path, f"client,{header}\nann,1,w x 1\nbob,2,r x 7\n", literal=True)
@@ -348,6 +355,7 @@ def test_a_column_next_to_the_steps_may_be_an_identifier(tmp_path: Path, header:
     assert f"ignored: {header.partition(',')[0]}" in result.statistics["read_as"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", first_is_fast(["YQ==", "user:", "user:1", "seats[3]"]))
 def test_keys_may_contain_signs(tmp_path: Path, key: str) -> None:
     for seen, verdict in (("1", "valid"), ("null", "violation")):
@@ -355,11 +363,13 @@ def test_keys_may_contain_signs(tmp_path: Path, key: str) -> None:
         assert check_text(tmp_path, table, STRICT).verdict == verdict
 
 
+@pytest.mark.slow
 def test_a_sign_in_a_write_is_a_typing_error_if_reads_lack_it(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("history:2: the step 'w x= 1' has a symbol"))):
         check_text(tmp_path, "transaction\nw x= 1\nr x 1\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["x", "user:1"])
 def test_a_read_without_a_value_read_null(tmp_path: Path, key: str) -> None:
     result = check_text(tmp_path, f"transaction\nr {key}; w {key} 1\nr {key}; w {key} 2\n")
@@ -372,6 +382,7 @@ def test_a_missing_column_is_named_without_a_model(tmp_path: Path) -> None:
         check_text(tmp_path, "client,transaction,call\nann,w x 1,0\n", "auto")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["aborted", "ROLLBACK", "rolled back", "fail"])
 def test_outcomes_may_be_the_words_of_databases(tmp_path: Path, word: str) -> None:
     result = check_text(tmp_path, f"session,txn,status\n1,W x 1,{word}\n2,R x 1,committed\n")
@@ -383,6 +394,7 @@ def test_an_aborted_single_operation_is_not_taken_for_a_failure(tmp_path: Path) 
         check_text(tmp_path, "f,value,status,call,return\nwrite,1,aborted,0,1\n", "register")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "verdict"),
     [
@@ -405,6 +417,7 @@ def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: s
     assert verdict_of_checker(check_text(tmp_path, table, STRICT)) == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "problem"),
     [
@@ -428,6 +441,7 @@ def test_rows_that_are_not_transactions_are_rejected(tmp_path: Path, table: str,
         check_text(tmp_path, table)
 
 
+@pytest.mark.slow
 def test_a_truncated_table_proves_only_violations_that_no_missing_row_can_explain(tmp_path: Path) -> None:
     assert check_text(tmp_path, "transaction\nw x 12\nr x 1").verdict == "unknown"
     late_read = "client,transaction\nann,append x 1\nann,r x []\nann,r x [1"
@@ -441,6 +455,7 @@ def test_a_row_of_json_that_is_cut_behind_a_bracket_is_incomplete(tmp_path: Path
     assert check_text(tmp_path, rows, "register").verdict == "unknown"
 
 
+@pytest.mark.slow
 def test_a_finding_names_the_row_as_it_stands_in_the_history(tmp_path: Path) -> None:
     rows = [
         {"process": 1, "call": 2, "return": 3, "value": [["r", "x", 777]]},
@@ -451,6 +466,7 @@ def test_a_finding_names_the_row_as_it_stands_in_the_history(tmp_path: Path) -> 
     assert "(operation 1)" in check_text(tmp_path, json.dumps(rows)).findings[0].sentence
 
 
+@pytest.mark.slow
 def test_the_operations_of_the_caller_keep_their_steps() -> None:
     record = record_from([{"f": "txn", "value": [["w", "x", 1]], "call": 0, "return": 1}])
     assert check(record)
@@ -461,6 +477,7 @@ def test_the_operations_of_the_caller_keep_their_steps() -> None:
 # ---- converting
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

@@ -47,6 +47,7 @@ def events(*calls: Item) -> list[Item]:
 WRITE = {"f": "write", "value": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", [rows, events])
 @pytest.mark.parametrize(
     ("before", "call"),
@@ -66,6 +67,7 @@ def test_a_missing_result_is_not_a_result_of_null(tmp_path: Path, layout: Any, b
         assert check(history).verdict == check(save(tmp_path, "h.jsonl", *history)).verdict == verdict
 
 
+@pytest.mark.slow
 def test_a_table_or_an_edn_file_can_lack_results(tmp_path: Path) -> None:
     result = check(save(tmp_path, "h.csv", "f,value,call,return", "write,1,0,1", "read,,2,3"))
     assert result.verdict == "unknown"
@@ -80,6 +82,7 @@ def test_a_missing_result_does_not_hide_another_violation() -> None:
     assert [finding.anomaly for finding in result.findings] == ["value from nowhere"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "calls",
     [
@@ -121,6 +124,7 @@ def test_a_written_value_may_be_in_the_column_of_results() -> None:
 NEVER = [2**63 - 1, 2**64 - 1, 2**53 - 1, 2**31 - 1, float(2**63), (2**63 - 1) / 1e9, sys.float_info.max, math.inf]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("never", [*NEVER, "Infinity", "+Inf", "9.22337E+18", datetime.max.isoformat()])
 def test_a_return_at_the_end_of_time_is_no_response(tmp_path: Path, never: Any) -> None:
     operations = rows(WRITE, {"f": "read", "result": None, "return": never}, {"f": "read", "result": 1})
@@ -178,6 +182,7 @@ def test_the_order_of_processes_needs_processes(tmp_path: Path, level: str, proc
         assert check(history, consistency="linearizable").statistics["strongest"] == []
 
 
+@pytest.mark.slow
 def test_session_guarantees_need_processes(tmp_path: Path) -> None:
     table = save(tmp_path, "h.csv", "transaction,call,return", "w x 1,0,1", "r x null,2,3")
     elle = [{"type": kind, "value": [step]} for step in (["w", "x", 1], ["r", "x", None]) for kind in ("invoke", "ok")]

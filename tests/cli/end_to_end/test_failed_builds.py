@@ -8,7 +8,7 @@ from tests.support.database_services import shop_image
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.docker(images=False)
+pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
 
 FILE = "services: {api: {build: api, deploy: {replicas: 2}}}"
 DESCRIPTION = """

@@ -38,7 +38,7 @@ from tests.support import ROOT
 from tests.support.manual import STORE_DESCRIPTION, STORE_PROGRAM, example, without_docker
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 PROJECT = "rashomon-test"
 
@@ -168,7 +168,6 @@ def test_a_start_is_undone_if_the_command_is_killed(local: None) -> None:
     assert is_alive(controller) or (list(records()) == [] and not find_marked(f"RASHOMON_CLUSTER={record.name}"))
 
 
-@pytest.mark.long
 @pytest.mark.docker
 def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     def break_containers() -> ClusterRecord:

@@ -20,7 +20,7 @@ from inline_snapshot import snapshot
 from tests.support import ROOT
 from tests.support.snapshots import wording
 
-pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
+pytestmark = pytest.mark.one_setup
 
 LIMIT_SECONDS = 280
 
@@ -89,10 +89,12 @@ def quickstart(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return results
 
 
+@pytest.mark.long
 def test_the_quickstart_on_local_processes(quickstart: Path) -> None:
     assert_quickstart_output(quickstart / "quickstart")
 
 
+@pytest.mark.long
 def test_every_run_leaves_its_files(quickstart: Path) -> None:
     directories = sorted(path.parent for path in (quickstart / "quickstart").glob("*/run.yaml"))
     assert len(directories) == 3
@@ -110,7 +112,6 @@ def test_every_run_leaves_its_files(quickstart: Path) -> None:
     assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("3", "0", "0")
 
 
-@pytest.mark.smoke
 def test_the_last_case_of_the_quickstart_is_valid_and_checked_the_same_again(tmp_path: Path) -> None:
     assert rashomon("run", "campaigns/quickstart.yaml", "--only", "multi-paxos", "--results", tmp_path).returncode == 0
     (paxos,) = results_of(tmp_path / "quickstart").values()
@@ -121,6 +122,7 @@ def test_the_last_case_of_the_quickstart_is_valid_and_checked_the_same_again(tmp
     assert {check["checker"]: check["verdict"] for check in json.loads(done.stdout)}["linearizable"] == "valid"
 
 
+@pytest.mark.long
 def test_a_replay_does_the_same_again(quickstart: Path) -> None:
     directory = next((quickstart / "quickstart").glob("*isolate*"))
     done = rashomon("replay", directory, "--results", quickstart / "replayed")
@@ -144,7 +146,7 @@ def test_the_quickstart_in_containers(tmp_path: Path) -> None:
     assert_quickstart_output(tmp_path / "quickstart")
 
 
-@pytest.mark.smoke
+@pytest.mark.slow
 @pytest.mark.docker
 @pytest.mark.usefixtures("nothing_left_running")
 def test_the_first_case_of_the_quickstart_in_containers(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from tests.support import ROOT
 from tests.support.manual import STORE_DESCRIPTION, STORE_PROGRAM, example
 from tests.support.wired import require_networks
 
-pytestmark = [pytest.mark.long, pytest.mark.one_setup]
+pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
 
 
 @pytest.fixture(scope="module")
@@ -85,6 +85,7 @@ def test_the_only_top_level_package_is_rashomon(wheel: Path) -> None:
     assert "rashomon/harness/runs/client_check.yaml" in names
 
 
+@pytest.mark.long
 def test_a_copy_without_links_gives_the_same_wheel(wheel: Path, tmp_path: Path) -> None:
     assert contents(build(tmp_path, links=False)) == contents(wheel)
 
@@ -126,6 +127,7 @@ faults: {partition: {shape: isolate, target: n2, at_seconds: [1], for_seconds: 2
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("site", ["wheel"], indirect=True)
 def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_one(
     site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -14,7 +14,7 @@ from tests.support import ROOT
 from tests.support.file_store_runs import STORE, completed, run_until
 from tests.support.wired import require_disk_errors, require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 CAMPAIGN = ROOT / "tests/disk_stores/campaign.yaml"
 

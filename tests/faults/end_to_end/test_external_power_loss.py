@@ -13,7 +13,7 @@ from tests.support.file_store_runs import STORE, completed, run_until, verdict_o
 from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.wired import require_disk_errors
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 POWER = {"kill": {"power": True, "trigger": {"log": "snapshot written", "cooldown_seconds": 2}, "for_seconds": 0.1}}
 ONE_POWER_LOSS = {"kill": {**POWER["kill"], "trigger": {"log": "ready to lose", "cooldown_seconds": 100}}}

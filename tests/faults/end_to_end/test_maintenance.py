@@ -8,7 +8,7 @@ from rashomon.checking.history.events import SavedHistory
 from rashomon.harness.engine import maintenance
 from tests.harness.systems.end_to_end.test_scripts import execute
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.mark.usefixtures("real_files")

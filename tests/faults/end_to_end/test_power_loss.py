@@ -18,7 +18,7 @@ from rashomon.node.synced import lose_unsynced
 from tests.support.snapshots import wording
 from tests.support.trial import with_short_recovery
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 CAMPAIGN = """
 cluster: local
@@ -31,7 +31,6 @@ checks: {{checkers: [linearizable]}}
 FORGETFUL = "tests.support.replica_protocols:NeverSyncs"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("system", "power", "verdict"),
     [("raft", "true", "valid"), (FORGETFUL, "false", "valid"), (FORGETFUL, "true", "violation")],
@@ -48,7 +47,6 @@ def test_only_a_loss_of_power_shows_that_a_sync_is_missing(
     assert ("bytes that were not synced" in history) == (power == "true")
 
 
-@pytest.mark.long
 def test_a_replica_that_damages_its_own_journal_has_no_excuse(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     system = "tests.support.replica_protocols:DamagesItsJournal"

@@ -13,7 +13,7 @@ from tests.support import ROOT
 from tests.support.file_store_runs import completed, run_until, verdict_of_checkers
 from tests.support.wired import require_disk_errors, require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 PYTHON = f"{sys.executable} -IS"
 STORE = f"{PYTHON} {ROOT / 'tests/support/versioned_store.py'} $version"
@@ -53,7 +53,6 @@ def test_only_a_mix_of_incompatible_versions_loses_writes(tmp_path, old, new, is
     assert verdict_of_checkers(results) == ("valid" if is_compatible else "violation"), results["reason"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("script", "is_effective"), [("chosen", False), ("start", True)])
 def test_an_upgrade_that_restarts_the_old_program_has_no_effect(tmp_path, script, is_effective):
     (tmp_path / "start").write_text(f"exec {STORE}")
@@ -90,7 +89,6 @@ def test_a_version_that_never_starts_ends_the_upgrade_and_is_no_violation(tmp_pa
     assert any("check that the new version is installed" in event.get("doubt", "") for event in history)
 
 
-@pytest.mark.long
 def test_each_kind_runs_its_own_script_and_can_be_a_target(tmp_path):
     kinds = {
         "storage": {"run": f"test $KIND = storage; STORAGE=nowhere exec {STORE}", "clients": False},

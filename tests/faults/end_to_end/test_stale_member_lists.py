@@ -20,7 +20,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def etcd_client(port: int, timeout: float) -> Any:

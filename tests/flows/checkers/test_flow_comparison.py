@@ -16,6 +16,7 @@ from tests.support.flow_histories import PAY, UPDATE, Payments, fields_of, notes
 from tests.support.tiers import first_is_fast
 
 
+@pytest.mark.slow
 def test_sequences_that_count_in_step_may_fall_out_of_step():
     sequence = itertools.count(1)
 
@@ -33,6 +34,7 @@ def test_sequences_that_count_in_step_may_fall_out_of_step():
     assert fields_of(Payments(show).search(crossed)) == ["shop.orders.*.id (linked rows)"]
 
 
+@pytest.mark.slow
 def test_a_column_is_compared_in_the_rows_in_which_it_is_constant():
     def show(run, count):
         return [{"name": "etag", "value": f"e{len(run.events)}"}, {"name": "paid", "value": count}]
@@ -60,6 +62,7 @@ def test_random_values_from_a_small_range_may_be_equal_once():
     assert (result.verdict, "shop.*.desk (duplicates)" in notes_of(result)) == ("valid", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_unique", [True, False])
 @pytest.mark.parametrize(("page", "verdict"), [(slice(8), "unknown"), (slice(-8, None), "valid")])
 def test_a_page_that_fills_up_is_trusted_only_if_it_shows_the_newest_rows(page, verdict, has_unique):
@@ -74,6 +77,7 @@ def test_a_page_that_fills_up_is_trusted_only_if_it_shows_the_newest_rows(page, 
     assert (result.verdict, "stopped seeing" in result.sentence) == (verdict, verdict == "unknown")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seen", "reason"),
     [
@@ -91,6 +95,7 @@ def test_a_404_or_a_redirect_that_depends_on_the_actions_is_a_state():
     assert Payments(lambda run, count: ObservedValue(302, "", "/gone" if count else "/a")).search().verdict == "valid"
 
 
+@pytest.mark.slow
 def test_an_observer_whose_login_expires_is_named():
     result = Payments(lambda run, count: ObservedValue(401, {}) if len(run.events) > 16 else {"paid": count}).search()
     assert (result.verdict, "no data in some serial trials (status 401" in result.sentence) == ("unknown", True)
@@ -101,6 +106,7 @@ def rows(run, count, **tables):
     return {table: {"inserted": rows} for table, rows in inserted.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "status", "verdict"),
     [("errors", 500, "valid"), ("locks", 500, "violation"), ("errors", 200, "violation")],
@@ -111,6 +117,7 @@ def test_only_an_unused_table_after_an_error_is_an_error_log(table, status, verd
     assert (result.verdict, "records of the failure" in notes_of(result)) == (verdict, verdict == "valid")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["visits", "visits.total", "shop.visits.total", "total", "accounts.total"])
 def test_ignore_takes_tables_and_columns(pattern):
     run = Payments(
@@ -121,6 +128,7 @@ def test_ignore_takes_tables_and_columns(pattern):
     assert pattern in notes_of(result)
 
 
+@pytest.mark.slow
 def test_two_successful_deletions_by_post_are_a_note():
     run = Payments(lambda run, count: {} if count else rows(run, 0), [response(), response(404)], databases=("shop",))
     result = run.search(responses=[response(), response()])
@@ -159,6 +167,7 @@ def test_one_odd_serial_trial_does_not_excuse_repeated_damage(left, verdict):
     assert ("always left an unusual shop.paid" in result.sentence) == (verdict == "unknown")
 
 
+@pytest.mark.slow
 def test_an_amount_that_varies_slightly_is_compared_by_its_size():
     def show(run, count):
         return {"remaining_ms": max(0, count * 3_600_000 - len(run.events) ** 2 % 89)}
@@ -167,6 +176,7 @@ def test_an_amount_that_varies_slightly_is_compared_by_its_size():
     assert "<about 7200000>" in Payments(show).search(lambda run: show(run, 1)).findings[0].sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", first_is_fast(["${:,.2f}", "We have raised ${:,} so far", "USD {:,.2f}", "{},50 €"]))
 def test_a_formatted_total_is_compared_by_its_change(text):
     def search(payments):
@@ -181,6 +191,7 @@ def test_a_formatted_total_is_compared_by_its_change(text):
     assert (search(2), search(1)) == ("valid", "violation")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("left", "paid", "verdict"),
     [("cancelled", 1, "valid"), (409, 1, "valid"), ("pending", 1, "violation"), ("cancelled", 2, "violation")],
@@ -212,6 +223,7 @@ def day(number, pattern):
     return time.strftime(pattern, time.gmtime(1_800_000_000 + number * 86400))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "page",
     [
@@ -245,6 +257,7 @@ def test_times_that_do_not_follow_the_clock_must_stay_distinct():
     assert fields_of(Payments(show).search(lambda run: show(run, 1) * 2)) == ["shop.* (duplicates)"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "page",
     [

@@ -14,6 +14,7 @@ def looked_up(bodies, errors=()):
     return ObservedValue(None, list(errors), saved_by=("pay",), lookups=lookups)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_text", [False, True])
 @pytest.mark.parametrize(
     ("statuses", "numbers", "verdict"),

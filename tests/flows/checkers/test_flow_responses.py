@@ -43,6 +43,7 @@ def test_another_value_is_no_refusal(usual, other):
     assert Payments(responses=[usual, usual]).search(paid_once, [usual, other]).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", [RefusalPattern(body={"result.ok": False}), RefusalPattern(200, text="again")])
 def test_a_description_can_say_what_a_refusal_looks_like(pattern):
     responses = [response(), response(body={"result": {"ok": False, "why": "try again"}})]
@@ -66,6 +67,7 @@ def test_an_action_that_stops_working_proves_nothing():
     assert (result.verdict, "quota exceeded" in result.sentence) == ("unknown", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [500, None])
 def test_an_error_under_concurrency_is_a_note_or_a_finding(status):
     responses = [response(), response(status)]
@@ -81,6 +83,7 @@ def printed_entry(result):
     return (msgspec.convert(KnownFinding(**entry), AcceptedFinding, from_attributes=True),)
 
 
+@pytest.mark.slow
 def test_a_wrong_status_says_that_the_state_is_correct_and_can_be_accepted():
     def search(show=None, accept=()):
         return Payments(responses=[response(), response(409)], accept=accept).search(show, [response(), response()])
@@ -90,6 +93,7 @@ def test_a_wrong_status_says_that_the_state_is_correct_and_can_be_accepted():
     assert search(paid_once, accept=printed_entry(search())).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_an_accepted_finding_is_listed_and_hides_no_other_damage():
     def search(state, accept=()):
         return Payments(lambda run, count: {"paid": count, "views: [all]": count}, accept=accept).search(
@@ -104,6 +108,7 @@ def test_an_accepted_finding_is_listed_and_hides_no_other_damage():
     assert fields_of(search(known | {"paid": 1}, accept)) == ["shop.paid"]
 
 
+@pytest.mark.slow
 def test_a_recorded_request_was_refused_if_only_its_body_has_a_sign_of_that() -> None:
     conflict = ActionResponse(200, None, 0, 1, refusal_signs=("the text `try again`",))
     refused = Payments().search(lambda run: {"paid": 1}, [conflict, response()])

@@ -117,6 +117,7 @@ def test_each_outcome_has_its_anomaly(statuses, credits, expected):
     assert result.verdict == ("valid" if expected in ("valid", "note") else "violation")
 
 
+@pytest.mark.slow
 def test_two_successful_deletions_and_another_body_are_notes():
     deletions = Run(method="DELETE", statuses=(204, 404)).repeated((204, 204), 1)
     body = Run().repeated((200, 409), 1, body={"stale": True})
@@ -145,6 +146,7 @@ def test_a_finding_needs_a_repetition_of_its_schedule_and_of_the_serial_orders()
     assert Run().hold((200, 200), 2).hold((200, 200), 2).check().verdict == "unknown"
 
 
+@pytest.mark.slow
 def test_valid_is_earned():
     fine = (200, 409), 1
     results = [
@@ -234,6 +236,7 @@ def growing_object(rng):
     return show
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "make_show", [noisy_json, noisy_text, accumulating, accumulating_in_list, growing_list, growing_object]
 )
@@ -255,6 +258,7 @@ def test_a_random_key_without_digits_is_an_id():
     assert Run(show).repeated((200, 409), 2).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_records_under_constant_names_are_compared_separately():
     def show(credits, unique):
         return {"ann": {"id": "ann", "balance": credits}, "bob": {"id": "bob", "balance": 3 - credits}}
@@ -263,12 +267,14 @@ def test_records_under_constant_names_are_compared_separately():
     assert Run(show).repeated((200, 409), 2).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("ignore", "verdict"), [((), "violation"), (("coupon.meta",), "valid"), (("view*",), "valid")])
 def test_ignore_names_more_fields(ignore, verdict):
     run = Run(lambda credits, unique: {"used": credits > 0, "meta": {"views": credits}}, ignore=ignore)
     assert run.repeated((200, 409), 2).verdict == verdict
 
 
+@pytest.mark.slow
 def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
     run, requests = Run(), (REDEEM, PlannedRequest("withdraw", REDEEM.replica))
     pairs = ("redeem", "redeem"), ("redeem", "withdraw")
@@ -283,6 +289,7 @@ def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
     )
 
 
+@pytest.mark.slow
 def test_a_race_that_shows_both_with_a_hold_and_at_once_is_explained_by_the_hold():
     run = Run().trial(Schedule("at once", HOLD.requests), (200, 200), 2)
     (finding,) = run.repeated((200, 200), 2).findings

@@ -115,6 +115,7 @@ def test_what_is_not_confirmed_or_measured_is_unknown(state, options, reason):
     assert (result.verdict, reason in result.sentence) == ("unknown", True), result.sentence
 
 
+@pytest.mark.slow
 def test_faults_share_a_finding_only_if_the_same_observers_see_their_damage():
     (finding,) = check((500,), HALF, after_reset=([], 3)).findings
     assert "Other faults left a similar state: reset api before COMMIT." in finding.sentence

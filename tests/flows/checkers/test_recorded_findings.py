@@ -32,14 +32,17 @@ def test_pairs_with_the_same_hold_and_damaged_table_share_a_finding():
     assert findings(doubling("a", "orders"), doubling("b", "refunds"), doubling("c", "orders")) == [["a", "c"], ["b"]]
 
 
+@pytest.mark.slow
 def test_pairs_that_share_only_a_log_keep_their_own_findings():
     assert findings(doubling("a", "orders", "audit_log"), doubling("b", "audit_log")) == [["a"], ["b"]]
 
 
+@pytest.mark.slow
 def test_written_flows_keep_their_own_findings():
     assert findings(doubling("a", "orders", recording=""), doubling("b", "orders", recording="")) == [["a"], ["b"]]
 
 
+@pytest.mark.slow
 def test_a_repeated_log_entry_comes_last():
     payments = Payments(
         lambda run, count: {"accounts": {"updated": [{"paid": count}]}}, recording="shop.har", databases=("shop",)
@@ -66,11 +69,13 @@ def damage_count(payments):
     return payments.hold(lambda run: deletion(2, 0), point=HoldPoint("api", "db", "COMMIT", 1))
 
 
+@pytest.mark.slow
 def test_a_finding_shows_its_worst_damage_first():
     result = damage_count(damage_count(deletions())).serial(2).check()
     assert fields_of(result) == ["shop.parents.updated.*.children", "shop.trail.inserted (length)"]
 
 
+@pytest.mark.slow
 def test_the_entry_for_accept_has_only_the_fields_that_the_finding_shows():
     (finding,) = damage_count(deletions()).check().findings
     assert "damage: [shop.trail.inserted (length)]," in finding.sentence
@@ -85,6 +90,7 @@ def test_a_finding_names_the_damaged_row_and_its_differing_column():
     assert race["rows"][1:] == [["shop.nodes.updated id=8", "left=1", {"one at a time": "left=2"}]]
 
 
+@pytest.mark.slow
 def test_the_entry_for_accept_lacks_a_column_whose_row_was_cut_off():
     def accounts(position, last_total):
         rows = [{"id": key, "position": position, "total": 5} for key in range(1, 9)]
@@ -96,6 +102,7 @@ def test_the_entry_for_accept_lacks_a_column_whose_row_was_cut_off():
     assert "total" not in finding.sentence
 
 
+@pytest.mark.slow
 def test_of_equally_harmful_findings_the_one_with_more_damaged_fields_comes_first():
     assert findings(doubling("a", "orders"), doubling("b", "refunds", "credits")) == [["b"], ["a"]]
 

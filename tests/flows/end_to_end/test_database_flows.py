@@ -13,7 +13,7 @@ from tests.support.external_systems import ALL_SYSTEMS
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.docker(images=False)
+pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
 
 RACES = [("postgresql", flow) for flow in ("top-ups", "grants", "retirements", "orders", "short locks", "local locks")]
 if ALL_SYSTEMS:
@@ -71,7 +71,6 @@ def test_a_race_is_found_in_the_rows_and_the_unobserved_store_is_named(trial):
     assert not [path for path in trial.results.rglob("*") if path.is_file() and PASSWORD.encode() in path.read_bytes()]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fixed", [False, True])
 @pytest.mark.parametrize(("database", "flow"), RACES)
 def test_a_race_is_found_and_its_fix_is_valid(trial, database, flow, fixed):
@@ -81,7 +80,6 @@ def test_a_race_is_found_and_its_fix_is_valid(trial, database, flow, fixed):
     assert (outcome["verdict"], outcome["anomalies"]) == expected, outcome["reason"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fixed", [False, True])
 @pytest.mark.parametrize(
     ("flow", "faults", "observe"),
@@ -98,7 +96,6 @@ def test_a_half_done_request_is_found_and_its_fix_is_valid(trial, flow, faults, 
     assert (outcome["verdict"], outcome["anomalies"]) == expected, outcome["reason"]
 
 
-@pytest.mark.long
 def test_a_service_without_a_database_makes_the_flow_unknown(trial):
     write_project(trial, "postgresql", "top-ups", fixed=True, observe={"database": "cache"})
     outcome = run(trial)

@@ -15,6 +15,8 @@ from tests.support.snapshots import wording
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.long
+
 PROGRAMS = ROOT / "tests/programs/flows"
 POSTGRESQL = str(PROGRAMS / "postgresql.yaml")
 COUPONS = {
@@ -60,7 +62,6 @@ def run_with_sqlite(trial, fixed=False, replicas=1, **changes):
     return trial.outcome()
 
 
-@pytest.mark.long
 def test_a_race_is_found_saved_and_repeated_and_its_campaign_passes_after_the_fix(trial, databases):
     code, output = execute(
         trial, "explore", {"systems": POSTGRESQL, "workloads": {"flows": {"flow": "coupons"}}, "faults": "none"}
@@ -89,7 +90,6 @@ def test_a_race_is_found_saved_and_repeated_and_its_campaign_passes_after_the_fi
     assert trial.run("check", str(trial.run_directory()))[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("flow", "anomaly", "window"),
     [
@@ -105,39 +105,33 @@ def test_each_bug_has_one_finding_and_its_fix_is_valid(trial, databases, flow, a
     assert fixed["verdict"] == "valid", fixed["reason"]
 
 
-@pytest.mark.long
 def test_a_hold_does_not_break_a_lease(trial, databases):
     outcome = run_flow(trial, "leases")
     assert outcome["verdict"] == "valid", outcome["reason"]
 
 
-@pytest.mark.long
 def test_a_job_that_follows_the_response_is_awaited(trial, databases):
     outcome = run_flow(trial, "late jobs", fixed=True)
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert "coupon.uses" not in outcome["checks"][0]["statistics"]["ignored_fields"]["late jobs"]
 
 
-@pytest.mark.long
 def test_a_state_that_repairs_itself_is_not_a_wrong_state(trial, databases):
     assert "wrong state" not in run_flow(trial, "repairs")["anomalies"]
 
 
-@pytest.mark.long
 def test_a_deadlock_is_only_a_note(trial, databases):
     outcome = run_flow(trial, "transfers")
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert any("got 500" in note for note in outcome["checks"][0]["statistics"]["note"])
 
 
-@pytest.mark.long
 def test_a_request_of_500_statements_is_held_at_a_few_of_them(trial, databases):
     outcome = run_flow(trial, "recounts")
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert snapshot("495 holds left out because the statement is in a loop") in outcome["reason"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("keys", "options", "reason"),
     [
@@ -150,16 +144,12 @@ def test_a_pair_that_never_overlapped_is_unknown(trial, databases, keys, options
     assert (outcome["verdict"], reason in outcome["reason"]) == ("unknown", True), outcome["reason"]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("fixed", "verdict"), [pytest.param(False, "violation", marks=pytest.mark.smoke), (True, "valid")]
-)
+@pytest.mark.parametrize(("fixed", "verdict"), [(False, "violation"), (True, "valid")])
 def test_without_messages_to_hold_the_requests_are_sent_at_once(trial, fixed, verdict):
     outcome = run_with_sqlite(trial, fixed)
     assert (outcome["verdict"], "sent at once" in outcome["reason"]) == (verdict, True), outcome["reason"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
@@ -180,7 +170,6 @@ def test_a_flow_that_cannot_show_a_race_is_unknown(trial, changes, reason):
     assert (outcome["verdict"], reason in outcome["reason"]) == ("unknown", True), outcome["reason"]
 
 
-@pytest.mark.long
 def test_a_command_gets_values_as_variables_and_its_token_is_not_stored(trial):
     setup = [
         {"run": 'echo "it\'s \\$(false) $unique"', "save": {"note": ""}},
@@ -194,7 +183,6 @@ def test_a_command_gets_values_as_variables_and_its_token_is_not_stored(trial):
     assert not [path for path in trial.results.rglob("*") if path.is_file() and b"s3cr3t" in path.read_bytes()]
 
 
-@pytest.mark.long
 def test_a_replay_finds_the_race_again_and_is_valid_after_the_fix(trial):
     (switch := trial.folder / "fixed").write_text("false")
     description = {

@@ -13,6 +13,8 @@ from tests.support.snapshots import wording
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.long
+
 SYSTEM = str(ROOT / "tests/programs/flows/half_done.yaml")
 RECOVERY_SECONDS = 3
 
@@ -36,7 +38,6 @@ def campaign(flow, fixed=False, **keys):
     return {"systems": system, "workloads": {"flows": {"flow": flow}}, "recovery_seconds": RECOVERY_SECONDS, **keys}
 
 
-@pytest.mark.slow
 def test_a_lost_response_between_two_transactions_leaves_a_payment_half_done(trial):
     code, output = execute(trial, "run", campaign("payments", faults="lose-response", recovery_seconds=0.3))
     assert (code, trial.outcome()["anomalies"], trial.outcome()["findings_total"]) == (1, ["half-done request"], 1), (
@@ -47,7 +48,6 @@ def test_a_lost_response_between_two_transactions_leaves_a_payment_half_done(tri
     assert (code, "Half-done request: pay" in output) == (1, True), output
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("flow", "fault", "lines"),
     [
@@ -89,7 +89,6 @@ def test_a_bug_is_found_and_repeated_and_its_campaign_passes_after_the_fix(trial
     assert trial.run("check", str(trial.run_directory()))[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("fixed", "expected"), [(False, 1), (True, 0)])
 def test_a_request_with_an_id_is_resent_and_must_happen_once(trial, fixed, expected):
     code, output = execute(trial, "run", campaign("resent payments", fixed, faults="lose-response"))

@@ -22,7 +22,7 @@ from tests.support.browser import Browser, find_browser
 from tests.support.manual import DOCS
 from tests.support.wired import require_networks
 
-pytestmark = [pytest.mark.docker(images=False), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.docker(images=False), pytest.mark.timeout(600)]
 
 PASSWORD = "open-sesame"
 RECORD = ("up", "recorded.yaml", "--record", "shop.har")
@@ -148,7 +148,6 @@ def test_a_short_recording_finds_the_coupon_race_and_verifies_the_fix(
     assert_no_secrets_in_results(shop)
 
 
-@pytest.mark.long
 @pytest.mark.skipif(find_browser() is None, reason="needs Chromium")
 def test_clicking_through_the_shop_finds_the_coupon_race(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with Browser(find_browser(), shop.parent / "browser") as browser:
@@ -160,7 +159,6 @@ def test_clicking_through_the_shop_finds_the_coupon_race(shop: Path, monkeypatch
     assert_no_secrets_in_results(shop)
 
 
-@pytest.mark.long
 def test_a_recorded_test_suite_of_the_correct_shop_is_valid(shop: Path) -> None:
     record(start(shop, *RECORD), send_requests, signal.SIGTERM)
     output = output_of(shop, *EXPLORE, expect=0)

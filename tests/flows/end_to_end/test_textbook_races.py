@@ -13,6 +13,8 @@ from tests.support.snapshots import wording
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.long
+
 
 class Race(NamedTuple):
     flow: str
@@ -70,14 +72,12 @@ def test_a_race_is_found_with_its_statements_and_repeats_every_time(trial, name)
     assert (code, "10 of 10 trials" in wording(output)) == (0, True), output
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", RACES)
 def test_the_fix_is_valid(trial, name):
     code, output = explore(trial, RACES[name], fixed=True)
     assert (code, trial.outcome()["verdict"]) == (0, "valid"), output
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("quiet_seconds", [0.5, 60])
 def test_a_search_ends_with_its_minutes(trial, quiet_seconds):
     """The 21 pairs would need several minutes. A trial that waits for a minute of silence is cut short."""

@@ -264,6 +264,7 @@ def test_empty_forms_and_reads_with_a_body_are_accepted(tmp_path: Path) -> None:
     assert len(recording_of(tmp_path, *entries).requests) == len(entries)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("published", "origins", "paths"),
     [

@@ -17,8 +17,6 @@ from rashomon.flows.har.har_writer import HarWriter
 from rashomon.flows.har.proxy import RecordingProxy, accepting
 from tests.support.http_service import self_signed
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
-
 SECONDS = 15
 END = b"\r\n\r\n"
 
@@ -82,6 +80,7 @@ def proxied(tmp_path, request):
         yield Proxied(stack, tmp_path, getattr(request, "param", False))
 
 
+@pytest.mark.slow
 def test_the_private_file_has_a_request_as_soon_as_the_client_has_its_response(proxied):
     assert (proxied.entries, proxied.writer.path.stat().st_mode & 0o777) == ([], 0o600)
     client = proxied.send("POST /a?b=1 HTTP/1.1", "Cookie: s=1", "Transfer-Encoding: chunked", "Expect: 100-continue")
@@ -104,6 +103,7 @@ def test_the_private_file_has_a_request_as_soon_as_the_client_has_its_response(p
     assert len(proxied.entries) == 2
 
 
+@pytest.mark.slow
 def test_bodies_are_readable_and_assets_are_left_out(proxied, monkeypatch):
     monkeypatch.setattr(har_writer, "MAX_RESPONSE_BYTES", 10)
     compressed = ok("Content-Encoding: gzip", body=gzip.compress(b"text"))
@@ -116,6 +116,7 @@ def test_bodies_are_readable_and_assets_are_left_out(proxied, monkeypatch):
     assert [entry["response"]["content"].get("text") for entry in proxied.entries] == ["text", "done", None]
 
 
+@pytest.mark.slow
 def test_streams_and_unfinished_requests_delay_nothing(proxied):
     client = proxied.send("GET /events HTTP/1.1")
     application = proxied.accept()
@@ -131,6 +132,7 @@ def test_streams_and_unfinished_requests_delay_nothing(proxied):
     assert [entry["response"]["status"] for entry in proxied.entries] == [200, 201, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("proxied", [False, True], indirect=True, ids=["plain", "tls"])
 @pytest.mark.parametrize("framing", [b"Content-Length: 9" + END, b"Transfer-Encoding: chunked" + END + b"9\r\n"])
 def test_a_response_that_is_cut_off_closes_the_connection_of_the_client(proxied, framing):
@@ -142,6 +144,7 @@ def test_a_response_that_is_cut_off_closes_the_connection_of_the_client(proxied,
     assert received.startswith(b"HTTP/1.1 200 OK") and received.rstrip().endswith(b"half")
 
 
+@pytest.mark.slow
 def test_a_websocket_passes_through(proxied):
     upgrade = ("Connection: Upgrade", "Upgrade: websocket")
     client = proxied.send("GET /live HTTP/1.1", *upgrade)
@@ -156,6 +159,7 @@ def test_a_websocket_passes_through(proxied):
     assert [entry["response"]["status"] for entry in proxied.entries] == [101]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("proxied", [True], indirect=True)
 def test_an_application_with_tls_sees_https_and_the_client_http(proxied):
     response = proxied.exchange(ok("Location: https://localhost:1/b"), "POST /a HTTP/1.1", "Origin: http://localhost:1")
@@ -163,6 +167,7 @@ def test_an_application_with_tls_sees_https_and_the_client_http(proxied):
     assert b"Location: http://localhost:1/b" in response
 
 
+@pytest.mark.slow
 def test_a_request_that_cannot_be_forwarded_gets_an_error_and_is_not_recorded(proxied):
     address = "{}:{}".format(*proxied.server.getsockname())
     for line in (f"GET http://{address}/ HTTP/1.1", f"CONNECT {address} HTTP/1.1"):

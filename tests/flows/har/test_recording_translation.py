@@ -161,6 +161,7 @@ def test_a_sanitized_recording_gets_cookies_and_their_csrf_header(tmp_path: Path
     assert (request.headers["cookie"], request.headers["x-xsrf-token"]) == (f"XSRF-TOKEN={NEW}%3D", f"{NEW}=")
 
 
+@pytest.mark.slow
 def test_a_sanitized_recording_gets_its_authorization(tmp_path: Path) -> None:
     entries = [entry("POST /login", LOGIN), entry("POST /invitations"), entry("POST /buy")]
     responses = [reply({"refresh_token": OLD, "user": {"token": NEW}}), reply({"token": OTHER_NEW})]
@@ -195,6 +196,7 @@ def test_a_session_id_is_recognized_inside_a_signed_cookie(tmp_path: Path) -> No
     assert redact.redact(NEW) == "***"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "recorded",
     [

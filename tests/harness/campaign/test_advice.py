@@ -15,6 +15,8 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import Place
 from tests.support.snapshots import wording
 
+pytestmark = pytest.mark.slow
+
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}/{value}"}}}\n'
 
 

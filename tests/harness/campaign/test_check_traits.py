@@ -122,12 +122,13 @@ def test_an_unrelated_attribute_is_accepted() -> None:
         assert traits_problem(type("Mine", (Kill,), {"traits": value, "__module__": __name__})) is None
 
 
+@pytest.mark.slow
 def test_the_built_in_traits_are_valid() -> None:
     parts = [registry[name] for registry in (PROTOCOLS, FAULTS, WORKLOADS) for name in registry.paths]
     assert [(part.__name__, problem) for part in parts for problem in find_problems(part)] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cost_measures_the_variants_of_a_users_protocol(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     path = define(monkeypatch, Raft, "Narrow", ProtocolTraits(cost_variants=[ProtocolVariant({"window": 1})]))
     result = CliRunner().invoke(main, ["cost", "--systems", path, "--results", str(tmp_path)])

@@ -22,6 +22,8 @@ from rashomon.search.analysis.consistency import describe_allowances
 from rashomon.search.real.choice import Allowances
 from rashomon.simulation.generate.run import generate_run
 
+pytestmark = pytest.mark.slow
+
 OPERATIONS = {
     "read": {"request": "GET /{key}", "result": ""},
     "write": {"request": "PUT /{key}", "body": "{value}"},

@@ -7,6 +7,8 @@ import pytest
 from rashomon.harness.campaign.defaults import called_functions
 from rashomon.harness.workloads.register import Register
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_sample_is_reused_until_the_options_change(monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"cas": 1, "odd_values": 0}

@@ -52,6 +52,7 @@ def results_of(case: RunSpec, directory: Path, found: list[str]) -> RunResult:
     return RunRecord(case, directory, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expect", "found", "code", "mismatch"),
     [
@@ -109,6 +110,7 @@ def test_an_invalid_expectation_is_rejected_with_its_line(tmp_path: Path, expect
     assert sentence in wording(str(error.value))
 
 
+@pytest.mark.slow
 def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
     checks = {"checkers": ["tests.harness.runs.test_client_bugs:AlwaysAnswers"]}
     assert results_of(cases_of("{violation: unanswered}", checks=checks)[0], tmp_path, ["unanswered"]).as_expected
@@ -128,12 +130,14 @@ def test_a_stale_read_of_a_lost_key_counts_as_the_loss_only_if_that_is_expected(
     assert anomalies_of([check], expected) == [name]
 
 
+@pytest.mark.slow
 def test_an_explored_run_names_its_anomalies() -> None:
     system = {"multi-paxos": {"bugs": ["replies-before-commit"]}}
     (case,) = cases_of("{violation: broken invariant}", systems=system, duration_seconds=2)
     assert "broken invariant" in explore_run(case, 1).anomalies
 
 
+@pytest.mark.slow
 def test_anomalies_are_stored_only_if_they_are_named(tmp_path: Path) -> None:
     assert "anomalies" not in cases_of("violation")[0].as_yaml()
     (case,) = cases_of("{violation: lost write, tolerate: stale read}")
@@ -152,6 +156,7 @@ SEARCHES = [
 FOUND_BY_SEED = {1: [INVARIANT], 2: [STALE], 3: [LOST, STALE], 4: []}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
 def test_until_violation_skips_tolerated_anomalies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, expect: str, tried: int, code: int
@@ -174,6 +179,7 @@ def found_by_seed(case: RunSpec, seed: int) -> ExploredRun:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
 def test_explore_also_skips_tolerated_anomalies(expect: str, tried: int, code: int) -> None:
     with ThreadPoolExecutor(1) as executor:
@@ -192,7 +198,7 @@ def test_shrink_keeps_the_expected_anomaly() -> None:
     assert shrink._choose_kind(findings, Path(), None, [STALE]).anomaly == STALE
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("later", "code"), [([LOST], 0), ([STALE], 1)])
 def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
     tmp_path: Path, later: list[str], code: int

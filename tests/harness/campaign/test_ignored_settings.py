@@ -37,6 +37,8 @@ from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_cluster import FakeCluster
 from tests.support.search_runs import subjects_of
 
+pytestmark = pytest.mark.slow
+
 SIMULATED = {"systems": "raft", "cluster": "simulated", "replicas": 3, "duration_seconds": 1}
 ONCE = {"at_seconds": [0.2], "for_seconds": 0.2}
 
@@ -78,7 +80,7 @@ def shop(tmp_path: Path) -> Path:
     return tmp_path / "shop.yaml"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("options", "description"),
     [
@@ -216,7 +218,7 @@ def test_the_stored_finding_of_a_search_may_have_a_setting_without_effect(tmp_pa
     assert load_campaign(path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_planned_run_of_a_search_can_be_saved_as_a_campaign() -> None:
     with assuming_namespaces():
         subjects = subjects_of(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")
@@ -229,7 +231,7 @@ def test_every_planned_run_of_a_search_can_be_saved_as_a_campaign() -> None:
             assert times[0] == times[1]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stored_run_keeps_the_meaning_that_its_options_had(tmp_path: Path) -> None:
     stored = load(**SIMULATED, faults={"partition": ONCE}).model_dump(mode="json")
     choice = stored["nemesis"]["streams"][0]["choices"][0]
@@ -241,7 +243,7 @@ def test_a_stored_run_keeps_the_meaning_that_its_options_had(tmp_path: Path) -> 
     assert descriptions == [descriptions[0]] * 3 and descriptions[0].startswith("random-halves")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_simulated_trigger_hits_the_stated_target() -> None:
     def faults(**trigger: str) -> dict[str, Any]:
         return {"kill": {"target": "n3", "for_seconds": 0.1, "trigger": {"event": "deliver", **trigger}}}

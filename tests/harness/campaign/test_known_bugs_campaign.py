@@ -14,7 +14,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
 from tests.support.brute import operation
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture(scope="module")

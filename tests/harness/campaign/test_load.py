@@ -45,6 +45,7 @@ def test_the_campaigns_of_the_manual_exist() -> None:
     assert {path.stem for path in BUILTIN_CAMPAIGNS} >= {"quickstart", "primary-backup", "multi-paxos", "smoke"}
 
 
+@pytest.mark.slow
 def test_one_line_is_a_campaign(tmp_path: Path) -> None:
     (spec,) = load(tmp_path, "systems: multi-paxos")
     assert spec.campaign == "trial"
@@ -55,6 +56,7 @@ def test_one_line_is_a_campaign(tmp_path: Path) -> None:
     assert spec.expect == "valid"
 
 
+@pytest.mark.slow
 def test_axes_multiply_in_the_order_of_the_file(tmp_path: Path) -> None:
     specs = load(
         tmp_path,
@@ -75,12 +77,14 @@ def test_axes_multiply_in_the_order_of_the_file(tmp_path: Path) -> None:
     assert len({spec.case for spec in specs}) == 8
 
 
+@pytest.mark.slow
 def test_defaults_are_filled_in(tmp_path: Path) -> None:
     (spec,) = load(tmp_path, "{systems: primary-backup, faults: kill}")
     assert spec.system.options["replication"] == "sync"
     assert "target" in spec.nemesis.streams[0].choices[0].options
 
 
+@pytest.mark.slow
 def test_clients_of_an_external_system_stay_with_their_replicas_and_keys(tmp_path: Path) -> None:
     external, stated, builtin = load(
         tmp_path,
@@ -111,6 +115,7 @@ def test_cases_inherit_keys_from_the_top_of_the_file(tmp_path: Path) -> None:
     assert (second.system.name, second.replicas, second.expect) == ("primary-backup", 4, "violation")
 
 
+@pytest.mark.slow
 def test_case_names_show_how_their_clients_differ(tmp_path: Path) -> None:
     specs = load(
         tmp_path,
@@ -132,6 +137,7 @@ def test_case_names_show_how_their_clients_differ(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_clients_that_cannot_follow_a_leader_get_a_single_warning(tmp_path: Path, caplog) -> None:  # type: ignore[no-untyped-def]
     operations = '{read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}'
     (tmp_path / "store.yaml").write_text(f"run: exec store\nhttp: {{port: 80, operations: {operations}}}\n")
@@ -145,6 +151,7 @@ def test_clients_that_cannot_follow_a_leader_get_a_single_warning(tmp_path: Path
     assert not caplog.records
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "mode", "is_ignored"),
     [
@@ -160,12 +167,14 @@ def test_read_replicas_is_rejected_if_the_client_mode_ignores_it(tmp_path, optio
         load(tmp_path, f"{{systems: partitioned, {workloads}, clients: {{mode: {mode}}}, faults: [none, kill]}}")
 
 
+@pytest.mark.slow
 def test_readers_are_not_shown_where_every_other_client_only_reads(tmp_path: Path) -> None:
     external, builtin = load(tmp_path, "{systems: [etcd, raft]}")
     assert external.workload.options["shared_keys"] and "readers" not in external.workload.options
     assert builtin.workload.options["readers"] == 0.0
 
 
+@pytest.mark.slow
 def test_schedules(tmp_path: Path) -> None:
     side, mixed, fixed = load(
         tmp_path,
@@ -187,6 +196,7 @@ def test_schedules(tmp_path: Path) -> None:
     assert fixed.nemesis.streams[0].every_seconds is None
 
 
+@pytest.mark.slow
 def test_same_fault_with_other_options_gets_another_name(tmp_path: Path) -> None:
     specs = load(
         tmp_path,
@@ -198,6 +208,7 @@ def test_same_fault_with_other_options_gets_another_name(tmp_path: Path) -> None
     assert [spec.nemesis.name for spec in specs] == ["partition(shape=ring)", "partition(shape=halves)"]
 
 
+@pytest.mark.slow
 def test_the_command_line_overrides_the_file(tmp_path: Path) -> None:
     overrides = Overrides(cluster="docker", seed=9, duration_seconds=3, replicas=3)
     (spec,) = load(tmp_path, "{systems: multi-paxos, seeds: [1, 2], cases: [{replicas: 5}]}", overrides)
@@ -225,6 +236,7 @@ FORMER_NAMES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "line", "name"), FORMER_NAMES, ids=[name for _, _, name in FORMER_NAMES])
 def test_a_former_name_is_rejected_at_its_line(tmp_path: Path, text: str, line: int, name: str) -> None:
     with pytest.raises(BadInput, match=rf"\.yaml:{line}: .*'{name}'"):
@@ -237,6 +249,7 @@ def test_an_error_with_a_line_can_be_sent_to_another_process(tmp_path: Path) -> 
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
+@pytest.mark.slow
 def test_replicas_have_parts(tmp_path: Path) -> None:
     (spec,) = load(
         tmp_path, "{systems: tests.support.changing_members:ChangingMembers, replicas: {server: 3, spare: 2}}"
@@ -361,8 +374,6 @@ BAD = [
 ]
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[text[-40:] for text, _, _ in BAD])
 def test_an_invalid_campaign_gives_one_message_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
     file = tmp_path / "bad.yaml"
@@ -376,7 +387,7 @@ def test_an_invalid_campaign_gives_one_message_with_its_line(tmp_path: Path, tex
     assert raised.value.exit_code == 3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "text",
     [
@@ -394,7 +405,7 @@ def test_too_many_cases_are_rejected_immediately(tmp_path: Path, text: str) -> N
     print(f"{time.process_time() - before:.1f} s")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_system_of_many_cases_is_made_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     made: list[str] = []
     monkeypatch.setattr(validate, "make_system", lambda name: made.append(name) or make_system(name))

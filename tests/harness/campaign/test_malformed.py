@@ -31,6 +31,7 @@ def test_a_mix_that_is_not_a_list(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_schedule_inside_a_mix(tmp_path: Path) -> None:
     assert error_of(tmp_path, "systems: raft\nfaults: {storm: [{mix: [pause, kill: {every_seconds: 2}]}]}") == snapshot(
         "trial.yaml:2: every_seconds belongs next to `mix`, not inside it"
@@ -49,7 +50,7 @@ def test_a_merge_key_without_a_mapping(tmp_path: Path) -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_lists_that_are_nested_too_deeply(tmp_path: Path) -> None:
     assert error_of(tmp_path, "systems: " + "[" * 1000 + "]" * 1000) == snapshot(
         "trial.yaml: the YAML is nested too deeply"

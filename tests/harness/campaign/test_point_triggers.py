@@ -25,6 +25,7 @@ def load(faults, **keys):
     return case
 
 
+@pytest.mark.slow
 def test_a_trigger_is_stored_with_its_hold():
     case = load([{"kill": {"trigger": {"call": "sync *.wal", "of": "leader"}}}])
     trigger = RunSpec.model_validate(case.model_dump()).nemesis.streams[0].trigger

@@ -52,6 +52,7 @@ def load(tmp_path, text, case=CASE):
     return load_campaign(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("typed", "clean"),
     [
@@ -99,6 +100,7 @@ def test_a_mistake_is_reported_with_its_line(tmp_path, text, message):
     assert message in str(raised.value)
 
 
+@pytest.mark.slow
 def test_a_case_inherits_replaces_or_lifts_the_limits(tmp_path):
     text = "require: {failover_seconds: 3}\ncases: [{}, {require: {writes: {p95_ms: 9}}}, {require: {}}]"
     cases = load(tmp_path, text)
@@ -167,7 +169,7 @@ def failover_in(path):
     raise AssertionError("no write succeeded after the kill")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_broken_limit_fails_the_build(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     every_limit = "failover_seconds: 3, outage_seconds: 5, p95_ms: 900, success_rate: 0.5, all_replicas_recover: true"
@@ -200,7 +202,7 @@ def test_a_broken_limit_fails_the_build(tmp_path, monkeypatch):
     assert [CliRunner().invoke(main, ["check", str(directory)]).exit_code for directory in directories] == [0, 1, 1]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_simulators_liveness_test_is_not_an_outage(tmp_path):
     case = CASE.replace("faults: {kill", "# {kill")
     for spec in load(tmp_path, "require: {outage_seconds: 0.2, success_rate: 1}\nseeds: [1, 2, 3]", case):
@@ -208,7 +210,7 @@ def test_the_simulators_liveness_test_is_not_an_outage(tmp_path):
         assert (outcome.findings, outcome.undecided) == ((), ())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_exploring_and_shrinking_keep_the_cluster_that_the_limits_describe(tmp_path):
     (case,) = load(tmp_path, "require: {failover_seconds: 0.3}")
     assert not generate_run(case, 2).require
@@ -238,7 +240,6 @@ def real_subject(tmp_path, text):
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize("faults", ["faults: {ours: [kill]}", ""])
 def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(tmp_path, faults):
     case, subject = real_subject(tmp_path, faults)
@@ -255,7 +256,7 @@ def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(t
     assert all(choice.has_limits for _, choice in smaller_versions(choices[0]))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("verdict", ["valid", "unknown"])
 @pytest.mark.usefixtures("no_required_kinds")
 def test_a_search_in_a_real_system_cannot_pass_limits_that_no_run_verified(tmp_path, verdict):
@@ -265,8 +266,6 @@ def test_a_search_in_a_real_system_cannot_pass_limits_that_no_run_verified(tmp_p
     assert search.outcome().verdict == verdict
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_a_replica_that_rejects_everything_after_its_restart_has_not_recovered(tmp_path, monkeypatch):
     (spec,) = load(tmp_path, "require: {all_replicas_recover: true}\nsimulation: {liveness_seconds: 0}")
     first_instances, on_request = {}, Raft.on_request

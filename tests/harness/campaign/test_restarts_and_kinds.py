@@ -93,6 +93,7 @@ def test_a_restart_needs_a_local_cluster(tmp_path, cluster):
         load(tmp_path, RUN, f"cluster: {cluster}\nfaults: restart", "raft")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("default", ["", "daemon"])
 def test_the_user_of_a_kind_applies_only_to_that_kind(tmp_path, default):
     load(tmp_path, f"user: '{default}'\nkinds: {{api: {{run: a}}, db: {{run: b, user: nobody}}}}", "")
@@ -103,7 +104,7 @@ def test_the_user_of_a_kind_applies_only_to_that_kind(tmp_path, default):
     assert system.facts_for_commands(places)["users"] == {"n1": default, "n2": "nobody"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_version_that_is_not_installed_is_rejected(tmp_path):
     require_networks()
     (tmp_path / "store-1.py").touch()
@@ -114,6 +115,7 @@ def test_a_version_that_is_not_installed_is_rejected(tmp_path):
     check_requirements(cases)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("campaign", "kinds"),
     [("", ["broker", "broker", "controller"]), ("replicas: {controller: 1, broker: 1}", ["controller", "broker"])],

@@ -13,6 +13,8 @@ from rashomon.harness.runs.replay import check_replayable
 from tests.support.tiers import first_is_fast
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.slow
+
 HTTP = {
     "port": 8000,
     "operations": {"read": {"request": "GET /{key}", "result": ""}, "write": {"request": "PUT /{key}/{value}"}},
@@ -45,6 +47,7 @@ def test_bad_input_is_rejected_before_the_run(tmp_path, description, scripts, me
         load(tmp_path, description, scripts)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("script", first_is_fast(SCRIPTS.values()))
 def test_a_replay_needs_trust_for_a_script_that_the_user_has_not_run(tmp_path, script):
     case, stored = load(tmp_path, LOCAL, SCRIPTS), tmp_path / "run/run.yaml"

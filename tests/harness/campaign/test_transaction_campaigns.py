@@ -39,6 +39,7 @@ def level(case: RunSpec) -> str:
     return str(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("description", "systems", "demanded"),
     first_is_fast(
@@ -70,6 +71,7 @@ def test_the_system_is_checked_against_the_level_at_which_it_runs(
     assert level(read_spec(tmp_path)) == demanded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("description", "campaign", "demand"),
     [
@@ -103,6 +105,7 @@ def test_a_campaign_can_demand_another_level(tmp_path: Path) -> None:
     assert case.checks.options == {"isolation": {"level": "causal"}, "bank": {"level": "serializable"}}
 
 
+@pytest.mark.slow
 def test_transactions_go_to_the_leader_if_it_is_known(tmp_path: Path) -> None:
     (case,) = load(tmp_path, "systems: mine.yaml", "leader_role: primary")
     assert case.clients.mode == "leader"
@@ -110,6 +113,7 @@ def test_transactions_go_to_the_leader_if_it_is_known(tmp_path: Path) -> None:
     assert case.clients.mode == "pinned"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("campaign", "description", "client", "sentence"),
     [

@@ -104,6 +104,7 @@ def test_all_builders_give_the_same_explanations(streams_of):
     )
 
 
+@pytest.mark.slow
 def test_a_long_step_and_its_output_are_shortened():
     output = f"{BASE}Step 2/2 : RUN {'make; ' * 100}\n" + f"{'word ' * 100}\n" * 100 + "the end\n"
     message = str(BuildError(output, CLASSIC["run"][1]))

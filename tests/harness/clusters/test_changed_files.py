@@ -238,6 +238,7 @@ def test_another_name_is_sought_in_the_volumes_and_next_to_the_first(process, vo
     assert process.change("WRITE", descriptor) == f"write {Path(second).resolve()}"
 
 
+@pytest.mark.slow
 def test_a_file_without_a_name_belongs_to_the_directory_that_it_was_in(process):
     paths = ("data/old", "evidence/log", "../n10/other")
     descriptors = [process.open(path, os.O_RDWR) for path in paths]
@@ -283,6 +284,7 @@ def test_the_directory_of_another_user_counts_only_if_it_is_the_replicas(process
     assert process.change("WRITE", descriptor) == "write other (deleted)"
 
 
+@pytest.mark.slow
 def test_an_msync_names_the_shared_mapping_in_its_range(process):
     descriptor = process.open("data/old", os.O_RDWR)
     address = process.map(descriptor)

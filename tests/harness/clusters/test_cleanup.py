@@ -67,6 +67,7 @@ def orphaned(children: dict[str, Sleeper]) -> ClusterRecord:
     return record
 
 
+@pytest.mark.slow
 def test_cleanup_of_a_killed_run_includes_paused_processes(sleeper: Callable[[], Sleeper]) -> None:
     running, paused = sleeper(), sleeper()
     paused.send_signal(signal.SIGSTOP)
@@ -83,6 +84,7 @@ def test_cleanup_of_a_killed_run_includes_paused_processes(sleeper: Callable[[],
     assert clean_up() == []
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/environ").exists(), reason="only /proc tells what a replica has started")
 def test_child_processes_end_with_their_replica(sleeper: Callable[[], Sleeper]) -> None:
     record = orphaned({"n1": sleeper()})
@@ -102,6 +104,7 @@ def test_an_active_run_is_not_touched(sleeper: Callable[[], Sleeper]) -> None:
     assert list(records()) == []
 
 
+@pytest.mark.slow
 def test_a_reused_pid_is_never_killed(sleeper: Callable[[], Sleeper]) -> None:
     stranger = sleeper()
     record = orphaned({})
@@ -113,6 +116,7 @@ def test_a_reused_pid_is_never_killed(sleeper: Callable[[], Sleeper]) -> None:
     assert not record.path.exists()
 
 
+@pytest.mark.slow
 def test_an_owner_whose_pid_was_reused_counts_as_dead(sleeper: Callable[[], Sleeper]) -> None:
     child = sleeper()
     record = orphaned({"n1": child})
@@ -122,6 +126,7 @@ def test_an_owner_whose_pid_was_reused_counts_as_dead(sleeper: Callable[[], Slee
     assert child.wait(10) == -signal.SIGKILL
 
 
+@pytest.mark.slow
 def test_a_detached_cluster_is_kept_until_all_its_processes_have_exited(sleeper: Callable[[], Sleeper]) -> None:
     child = sleeper()
     record = orphaned({"n1": child})
@@ -182,6 +187,7 @@ def test_a_state_directory_that_is_a_symlink_is_rejected(tmp_path: Path) -> None
         state_directory()
 
 
+@pytest.mark.slow
 def test_a_lock_is_exclusive_and_is_released_when_its_holder_is_killed(tmp_path: Path) -> None:
     code = (
         "from rashomon.harness.clusters.records import try_lock\n"
@@ -200,6 +206,7 @@ def test_a_lock_is_exclusive_and_is_released_when_its_holder_is_killed(tmp_path:
     lock.close()
 
 
+@pytest.mark.slow
 def test_two_commands_that_clean_up_at_once_do_each_thing_once(sleeper: Callable[[], Sleeper]) -> None:
     orphaned({"n1": sleeper()})
     orphaned({"n1": sleeper()})
@@ -212,6 +219,7 @@ def test_two_commands_that_clean_up_at_once_do_each_thing_once(sleeper: Callable
     assert len(sentences) == 2
 
 
+@pytest.mark.slow
 def test_a_command_that_would_wait_forever_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cleanup, "LOCK_WAIT_SECONDS", 0.1)
     lock = try_lock("cleanup")
@@ -220,6 +228,7 @@ def test_a_command_that_would_wait_forever_says_so(monkeypatch: pytest.MonkeyPat
         clean_up()
 
 
+@pytest.mark.slow
 def test_many_threads_may_note_processes_in_one_record(sleeper: Callable[[], Sleeper]) -> None:
     record = ClusterRecord.begin("local")
     processes = [sleeper() for _ in range(8)]
@@ -235,6 +244,7 @@ def test_many_threads_may_note_processes_in_one_record(sleeper: Callable[[], Sle
     record.remove()
 
 
+@pytest.mark.slow
 def test_a_process_identity_is_valid_until_the_process_exits(sleeper: Callable[[], Sleeper]) -> None:
     process = sleeper()
     identity = identify(process.pid)
@@ -248,6 +258,7 @@ def test_a_process_identity_is_valid_until_the_process_exits(sleeper: Callable[[
     assert identify(process.pid) is None
 
 
+@pytest.mark.slow
 def test_a_run_that_may_not_open_enough_files_says_so() -> None:
     code = """
 import resource
@@ -264,6 +275,7 @@ allow_open_files(1_000)
     )
 
 
+@pytest.mark.slow
 def test_without_proc_ps_gives_the_same_information(sleeper: Callable[[], Sleeper]) -> None:
     process = sleeper()
     seen, again = _info_from_ps(process.pid), _info_from_ps(process.pid)

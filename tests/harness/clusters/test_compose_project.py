@@ -71,6 +71,7 @@ def test_each_instance_of_a_service_becomes_a_service(tmp_path: Path) -> None:
     assert "logging" not in made["backup"]
 
 
+@pytest.mark.slow
 def test_a_replica_has_its_network_in_a_service_of_its_own(tmp_path: Path) -> None:
     services = project(tmp_path, n1="db1")[0]["services"]
     assert services["db1-network"] == {
@@ -128,6 +129,7 @@ def test_running_containers_are_left_alone(tmp_path: Path) -> None:
     assert seeds == [("db1", "/state", tmp_path / "state"), ("web", "/seen", tmp_path / "state")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "sentence"),
     [

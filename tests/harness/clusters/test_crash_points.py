@@ -54,6 +54,7 @@ def running(server, home, code):
             process.kill()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("code", "expected"),
     [
@@ -139,6 +140,7 @@ def test_only_a_power_loss_prefers_a_sync(server, home, loses_power, held):
         assert points.held()[0].call == held
 
 
+@pytest.mark.long
 def test_punching_a_hole_is_a_point_that_needs_no_space(server, home, points):
     server.request("disk", replica="n1", settings={"full": True})
     with running(server, home, "_exit(ctypes.CDLL(None).fallocate(new('a'), 3, 0, 9))") as process:
@@ -146,6 +148,7 @@ def test_punching_a_hole_is_a_point_that_needs_no_space(server, home, points):
     assert points.take_passed()[-1].point == "truncate a after create a"
 
 
+@pytest.mark.long
 def test_random_names_do_not_make_endless_points(server, home, points):
     code = "for n in range(1000): close(new(str(n).translate(str.maketrans('0123456789', 'ghijklmnop'))))"
     with running(server, home, code) as process:
@@ -168,7 +171,6 @@ while not path.exists("later"): pass
 """
 
 
-@pytest.mark.smoke
 @pytest.mark.parametrize("ending", ["kill", "release", "the harness ends"])
 def test_a_hold_freezes_the_files_but_not_the_other_threads(server, home, points, ending):
     points.select(["n1"], ["rename"], skipped=["rename N to a after create N"])
@@ -210,6 +212,7 @@ def test_a_held_rename_survives_a_signal_and_a_pause(server, home, points):
     assert [path.name for path in home.iterdir()] == ["b"]
 
 
+@pytest.mark.long
 def test_a_signal_still_ends_a_wait_on_a_shifted_clock():
     require_disk_errors()
     code = "signal.signal(signal.SIGALRM, lambda *_: _exit(0)); signal.setitimer(0, 0.1); time.sleep(3600)"

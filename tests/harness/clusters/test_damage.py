@@ -39,6 +39,7 @@ def test_a_truncation_counts_from_the_end_of_the_data(directory: Path, amount: i
     assert (directory / "wal/0.log").read_bytes() == PREALLOCATED[:left]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pattern", "message"),
     [

@@ -64,6 +64,7 @@ def is_up(record: ClusterRecord) -> bool:
     return all(is_alive(process) for process in record.children.values())
 
 
+@pytest.mark.slow
 def test_commands_use_the_cluster_of_the_current_directory(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     mine, other = start("mine"), start("other")
     monkeypatch.chdir(mine.folder)
@@ -88,6 +89,7 @@ def test_commands_elsewhere_use_the_only_cluster_and_name_its_directory(
     assert not is_up(mine)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", [["status"], ["down"], ["down", "--cluster", "local"], ["logs"], ["exec", "n1", "true"]]
 )
@@ -104,6 +106,7 @@ def test_commands_do_not_choose_among_several_clusters_of_other_directories(
     assert is_up(second)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("system", "code"), [("raft", 4), ("no-such.yaml", 3)])
 def test_down_after_a_failed_up_stops_no_cluster_of_another_directory(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, system: str, code: int
@@ -120,6 +123,7 @@ def test_down_after_a_failed_up_stops_no_cluster_of_another_directory(
     assert not is_up(mine)
 
 
+@pytest.mark.slow
 def test_down_does_not_mind_that_a_second_up_was_rejected(start: Start) -> None:
     mine = start("mine")
     assert "already up" in rashomon("up", "raft", "--cluster", "local").stderr
@@ -162,6 +166,7 @@ def test_docker_is_not_mentioned_unless_requested(start: Start, command: str) ->
     assert rashomon("logs", "n1").stdout == "no disk\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_here", [True, False])
 def test_containers_of_another_compose_file_are_named_and_left_alone(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_here: bool
@@ -201,6 +206,7 @@ def test_down_leaves_the_containers_that_another_directory_has_started(
     assert removed
 
 
+@pytest.mark.slow
 def test_leftovers_of_a_cluster_are_removed_only_by_commands_in_its_directory(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -214,6 +220,7 @@ def test_leftovers_of_a_cluster_are_removed_only_by_commands_in_its_directory(
     assert list(records()) == []
 
 
+@pytest.mark.slow
 def test_logs_of_a_failed_start_wait_behind_a_cluster_that_is_up(start: Start) -> None:
     start("mine")
     failed_starts.keep("store.yaml", lambda directory: (directory / "n1.log").write_text("no disk\n"))

@@ -18,8 +18,6 @@ from rashomon.harness.systems.death import Death
 from tests.support.traced_replica import CALLS_WITH_FLAGS
 from tests.support.wired import require_disk_errors
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
-
 PROGRAM = """
 import ctypes, errno, mmap, socket, struct, sys
 from os import *
@@ -83,6 +81,7 @@ def errors_of(disks: LocalDisks, tmp_path: Path, calls: list[str]) -> dict[str, 
     return {call: result for call, result in zip(calls, done.stdout.split(), strict=True) if result != "ok"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "errors", "delayed"),
     [
@@ -100,6 +99,7 @@ def test_a_fault_affects_only_its_calls_on_the_replicas_files(disks, tmp_path, s
     assert any("add a `kill`" in note for note in disks.notes()) == bool(errors)
 
 
+@pytest.mark.slow
 def test_a_slow_sync_blocks_only_its_caller_and_ends_with_the_fault(disks, tmp_path) -> None:
     disks.set_state("n1", DiskState(slow_ms=3_600_000))
     with ThreadPoolExecutor() as pool:
@@ -111,6 +111,7 @@ def test_a_slow_sync_blocks_only_its_caller_and_ends_with_the_fault(disks, tmp_p
         assert syncing.result() == {}
 
 
+@pytest.mark.slow
 def test_a_disk_error_excuses_only_the_process_that_received_it(disks, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(local, "_EXIT_SECONDS", 0)
     crash = Death("n1", "exit code 1")

@@ -83,6 +83,7 @@ def test_the_large_file_differs_only_in_its_replicas() -> None:
     assert parts("docker-compose.yml", 5) == parts("docker-compose.nine.yml", 9)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "count"), [(compose.FILE, 5), (compose.LARGE_FILE, 9)])
 def test_every_link_has_a_proxy_from_the_start_and_the_replicas_use_it(name: str, count: int) -> None:
     services = yaml.safe_load((ROOT / name).read_text("utf-8"))["services"]
@@ -128,6 +129,7 @@ def test_every_container_is_confined() -> None:
         assert service["labels"] == {docker_engine.LABEL: name}
 
 
+@pytest.mark.slow
 def test_the_image_installs_what_the_project_depends_on_and_no_more() -> None:
     def names(lines: list[str]) -> set[str]:
         return {found.group().lower() for line in lines if not line.startswith("#") and (found := NAME.match(line))}
@@ -205,6 +207,7 @@ def test_a_failed_health_check_is_blamed_on_the_container(container: Any, reason
     assert reason in str(caught.value)
 
 
+@pytest.mark.slow
 def test_the_workflow_tests_with_the_image_of_the_compose_file() -> None:
     workflow = yaml.safe_load((ROOT / ".github" / "workflows" / "ci.yml").read_text("utf-8"))
     image = workflow["jobs"]["test"]["env"]["TOXIPROXY_IMAGE"]

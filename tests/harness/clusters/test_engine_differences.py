@@ -17,6 +17,7 @@ def engine_with(**api):
     return engine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code_while_running", [None, 0], ids=["docker", "podman"])
 @pytest.mark.parametrize("code", [0, 1])
 def test_a_command_succeeds_only_after_it_has_ended(code_while_running, code):
@@ -43,6 +44,7 @@ def podman_with(dependencies):
     )
 
 
+@pytest.mark.slow
 def test_a_container_is_removed_after_those_that_depend_on_it():
     containers = {"db-network": None, "db": "db-network", "sidecar": "db"}
     assert podman_with(containers).remove_project("test") == 3

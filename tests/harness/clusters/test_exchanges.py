@@ -100,6 +100,7 @@ def test_only_changed_exchanges_are_transferred_again():
     assert (changes["unchanged"], len(changes["exchanges"])) == (1, 1)
 
 
+@pytest.mark.slow
 def test_each_watch_gets_the_whole_list_of_exchanges():
     packets = ScriptedPackets()
     other = ExchangeWatch(lambda **request: packets.tracker.respond(request))

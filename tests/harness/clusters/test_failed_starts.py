@@ -104,7 +104,7 @@ for _ in range({times}):
     subprocess.run([sys.executable, "-c", code], cwd=directory, env=environment, check=True, timeout=60)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_start_that_succeeds_or_fails_replaces_what_another_command_left_in_its_directory(here: Path) -> None:
     fail_elsewhere(here)
     fail_elsewhere(here / "other")
@@ -118,6 +118,7 @@ def test_a_start_that_succeeds_or_fails_replaces_what_another_command_left_in_it
     assert [start.folder for start in failed_starts.failed_starts()] == [str(here / "other")]
 
 
+@pytest.mark.slow
 def test_few_starts_are_kept_in_all(here: Path) -> None:
     fail_elsewhere(here, 12)
     assert len(failed_starts.failed_starts()) == 10

@@ -36,6 +36,7 @@ CASES = {
 }
 
 
+@pytest.mark.long
 def test_threads_that_share_an_offset_can_write_everything_again(replica: Replica) -> None:
     again = """
 import threading

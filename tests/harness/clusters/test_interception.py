@@ -33,6 +33,7 @@ def case_with(directory: Path, faults: list[Any]) -> RunSpec:
     return parse_campaign(campaign, directory / "campaign.yaml")[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faults", "expected"),
     [
@@ -56,6 +57,7 @@ def test_only_the_services_that_a_fault_can_hit_are_intercepted(
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "sentence"),
     [

@@ -30,6 +30,7 @@ def test_servers_are_listed_and_their_clients_are_not(read: Callable[[], list[Li
     assert listed == [True, False, True]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 def test_the_ports_of_the_machine_do_not_count_for_a_replica_that_has_not_entered_its_network() -> None:
     with socket.create_server(("127.0.0.1", 0)), subprocess.Popen(["cat"], stdin=subprocess.PIPE) as replica:

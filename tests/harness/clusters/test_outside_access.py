@@ -59,6 +59,7 @@ def test_a_mounted_socket_needs_an_entry(tmp_path, path, mount):
     assert_needs_entry(file_of(tmp_path, volumes=[f"{tmp_path}/{mount}"]), f"{tmp_path}/{mount.partition(':')[0]}")
 
 
+@pytest.mark.slow
 def test_a_copied_directory_and_sockets_without_data_need_no_entry(tmp_path):
     for path in ("copied/redis.sock", "code/.git/monitor", "agent.1"):
         make_socket(tmp_path / path)

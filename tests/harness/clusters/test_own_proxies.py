@@ -50,6 +50,7 @@ def project():
         yield create
 
 
+@pytest.mark.long
 def test_a_proxy_belongs_to_the_one_replica_at_the_end_of_its_chain(project):
     first, second, third, to_database, to_any = (free_port() for _ in range(5))
     outer = {first: "left:80", second: f"inner:{third}", to_database: "db:5432", to_any: "any:80"}

@@ -77,6 +77,7 @@ def test_a_point_is_minor_only_if_it_always_was_since_the_count_began(watch):
     assert watch.take_passed() == [PassedPoint("write a after start", 1, True)]
 
 
+@pytest.mark.slow
 def test_the_count_begins_with_room_for_new_names(watch):
     first_held(watch, *(f"create {first}{second}" for first in "ghijklm" for second in "ghijklm"))
     watch.begin(loses_power=False)

@@ -67,6 +67,7 @@ def test_two_leases_of_one_process_share_no_port() -> None:
     other.release()
 
 
+@pytest.mark.slow
 def test_leases_of_two_processes_share_no_port(holder: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch) -> None:
     taken = held_by(holder)
     (start,) = ports._blocks()
@@ -76,6 +77,7 @@ def test_leases_of_two_processes_share_no_port(holder: subprocess.Popen[str], mo
     lease.release()
 
 
+@pytest.mark.slow
 def test_the_ports_of_a_process_that_was_killed_are_free_again(holder: subprocess.Popen[str]) -> None:
     assert held_by(holder)
     with pytest.raises(ClusterError):
@@ -107,6 +109,7 @@ def test_a_port_in_use_is_skipped() -> None:
         lease.release()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("single_block")
 def test_too_many_ports_are_rejected_with_a_short_error_and_nothing_stays_locked() -> None:
     with pytest.raises(
@@ -118,6 +121,7 @@ def test_too_many_ports_are_rejected_with_a_short_error_and_nothing_stays_locked
     lease.release()
 
 
+@pytest.mark.slow
 def test_a_holder_with_another_temporary_directory_counts_too(
     holder: subprocess.Popen[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

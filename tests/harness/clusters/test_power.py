@@ -76,7 +76,7 @@ m.close()
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("before", "after"),
     [
@@ -156,6 +156,7 @@ def test_a_file_with_a_lease_is_kept_and_named(replica: Replica) -> None:
     assert list(replica.run(f"{lease}; write(f, b'x')").kept) == ["old"]
 
 
+@pytest.mark.long
 def test_thousands_of_files_are_rolled_back(replica: Replica) -> None:
     assert replica.run("for name in range(2000): write(f := new(str(name)), b'x'); close(f)") == Loss(2000, {})
 
@@ -170,6 +171,7 @@ def test_nothing_is_discarded_if_a_sync_may_have_been_missed(tmp_path) -> None:
     assert replica.files()["0"] == b"x"
 
 
+@pytest.mark.long
 def test_random_programs_keep_what_they_saw_at_their_syncs(replica: Replica) -> None:
     rng, names = random.Random(1), [f"f{number}" for number in range(30)]
     lines = ["mkdir('../seen')", "def saw(f, name): write(new('../seen/' + name, O_TRUNC), pread(f, 9999, 0))"]

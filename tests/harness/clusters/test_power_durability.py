@@ -100,6 +100,7 @@ def test_exactly_the_durable_writes_survive(replica: Replica, name: str) -> None
     assert loss.lost_bytes > 0
 
 
+@pytest.mark.long
 def test_a_sparse_file_stays_sparse(replica: Replica) -> None:
     size = 2**28
     program = f"f = new('old'); pwrite(f, b'S', {size - 1}); fsync(f); pwrite(f, b'x', 0); pwrite(f, b'x', {size // 2})"
@@ -137,6 +138,7 @@ def survives(replica: Replica, program: str) -> bool:
     return b"N" in content
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", WAYS)
 def test_every_way_of_writing_needs_a_sync(replica: Replica, way: str) -> None:
     assert not survives(replica, WAYS[way])

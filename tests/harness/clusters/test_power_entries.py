@@ -136,6 +136,7 @@ def prepare(directory, seed):
     return directory
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_changes_return_to_the_last_commit(replica, seed):
     directory = prepare(replica.folder / "tree", seed)
@@ -165,6 +166,7 @@ private_files.mount_view({view}); chdir({view}['project']); libc.syncfs(-1)
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_changes_in_a_private_view_return_to_the_last_commit(replica, tmp_path, seed):
     require_networks()
@@ -203,6 +205,7 @@ def test_a_deleted_file_returns_with_its_attributes(replica):
     assert attributes(path.stat()) == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("program", "name"),
     [
@@ -269,11 +272,13 @@ threads = [threading.Thread(target=replace, args=[thread]) for thread in range(4
 """
 
 
+@pytest.mark.long
 def test_threads_that_replace_the_same_file_never_lose_it(replica):
     replica.run(RACING_THREADS)
     assert replica.files()["old"].isdigit()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "step",
     [
@@ -292,6 +297,7 @@ def test_many_files_need_few_descriptors(tmp_path, step):
         assert replica.run(f"for name in map(str, range(250)): {step}\nwrite(new('old'), b'x')") == Loss(1, {})
 
 
+@pytest.mark.long
 def test_a_closed_file_keeps_its_calls_and_can_lose_later_writes(replica):
     many = "for name in range(150): synced(f'd/{name}', b'.')"
     replica.execute(

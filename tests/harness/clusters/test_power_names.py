@@ -52,6 +52,7 @@ CONTENTS = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.long
 @CONTENTS
 @pytest.mark.parametrize("naming", NAMINGS)
 def test_a_file_is_followed_to_its_new_name(replica: Replica, naming: str, program: str, durable: bytes) -> None:
@@ -84,6 +85,7 @@ def test_a_file_that_was_moved_out_stays_unchanged(replica: Replica) -> None:
     assert (replica.folder.parent / "away").read_bytes() == b"x123456789"
 
 
+@pytest.mark.long
 def test_random_programs_keep_what_they_saw_at_their_syncs(replica: Replica) -> None:
     """At each sync the program saves the file's real content under its inode number, so the kernel is the reference."""
     rng = random.Random(1)

@@ -13,7 +13,7 @@ from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.local import LocalDisks
 from tests.support.wired import require_disk_errors
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 VALUES = {index: str(3_000_001 + 3 * index) for index in range(30)}
 STORE = """

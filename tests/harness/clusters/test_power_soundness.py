@@ -39,7 +39,7 @@ def assert_possible(report, files):
             assert any(content.startswith(page) for content in contents[number]), (name, number)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [*range(10), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(10, 30))])
 def test_random_changes_leave_a_possible_state(replica, seed):
     report, before, after = lose_power_after_writer(replica, seed)
@@ -48,7 +48,6 @@ def test_random_changes_leave_a_possible_state(replica, seed):
     assert {name[0] for name in changed} == {"m", "p"}, "both mapped and plain files have lost something"
 
 
-@pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_a_real_file_system_keeps_the_same_synced_pages(replica, tmp_path, seed):
@@ -82,7 +81,7 @@ for slot in (0, 1) if fork() else (2, 3):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("rounds", range(1, 6))
 def test_concurrent_writers_of_one_page_keep_what_they_have_synced(replica, tmp_path, rounds):
     def counts(path):

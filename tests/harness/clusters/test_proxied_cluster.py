@@ -60,6 +60,7 @@ def test_many_replicas_get_more_time_and_a_hint(monkeypatch: pytest.MonkeyPatch,
         wait_until_healthy(cluster._replicas, time.monotonic())
 
 
+@pytest.mark.slow
 def test_slow_restarts_do_not_use_up_the_time_for_the_election(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now, time=lambda: clock.now)
     clock.sleep = lambda seconds: setattr(clock, "now", clock.now + seconds)

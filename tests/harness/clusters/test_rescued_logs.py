@@ -11,6 +11,8 @@ import pytest
 
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.long
+
 KILLED_HARNESS = """
 import os, pathlib, signal, sys
 from rashomon.harness.clusters.guard import start_guard
@@ -30,7 +32,6 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-@pytest.mark.slow
 def test_the_logs_of_a_killed_run_are_saved_without_its_secrets(tmp_path):
     logs = tmp_path / "logs"
     environment = {**os.environ, "TMPDIR": str(tmp_path), "DB_PASSWORD": "inherited7"}

@@ -20,7 +20,7 @@ from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock
 from tests.support.clock_shifts import require_clock_shifts
 from tests.support.programs import program
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
+pytestmark = pytest.mark.slow
 
 HOUR = 3600
 PROGRAM = """
@@ -139,6 +139,7 @@ def test_every_way_to_read_the_wall_clock_follows_each_jump(replica: Replica) ->
         assert (seen.readings["date"], seen.processes, seen.unreached) == (hours * HOUR, 1, ())
 
 
+@pytest.mark.long
 def test_monotonic_jumps_add_up_while_a_thread_reads_the_clock(replica: Replica) -> None:
     replica.evaluate(f"backward_steps({10 * HOUR})")
     for _ in range(10):

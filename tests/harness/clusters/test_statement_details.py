@@ -71,6 +71,7 @@ def test_the_whole_statement_has_placeholders(data, whole):
     assert read(data).whole == whole
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("encode", "special"),
     [
@@ -98,6 +99,7 @@ def test_no_value_or_comment_remains_wherever_a_statement_is_cut(encode, special
         assert "sec" not in whole and "7" not in whole, sql
 
 
+@pytest.mark.slow
 def test_a_long_statement_keeps_both_ends():
     whole = read(query(f"SELECT {'name, ' * 2000}id FROM a FOR UPDATE")).whole
     assert len(whole) <= MAX_WHOLE_LENGTH
@@ -170,6 +172,7 @@ def test_a_publish_has_a_response_only_if_it_asks_for_one():
     assert not read(b"SUB inbox 1\r\nPUB jobs inbox 2\r\nhi\r\n").is_one_way
 
 
+@pytest.mark.slow
 def test_damaged_frames_raise_no_error():
     print("seed", seed := 1)
     rng = random.Random(seed)

@@ -59,6 +59,7 @@ def test_a_message_is_named_without_its_values(data, text):
     assert "secret" not in repr(read(data))
 
 
+@pytest.mark.slow
 def test_a_message_of_any_length_is_assigned_to_its_protocol():
     for length in range(20, 400):
         sql, reader = b"SELECT a FROM b".ljust(length), StatementReader()
@@ -143,6 +144,7 @@ def test_the_lease_of_a_key_in_redis_is_known(words, seconds):
     assert read(redis(*words)).lease_seconds == seconds
 
 
+@pytest.mark.slow
 def test_damaged_messages_raise_no_error():
     print("seed", seed := 1)
     rng, reader = random.Random(seed), StatementReader()

@@ -91,6 +91,7 @@ def test_dependencies_start_first(project: Project) -> None:
     assert project.host.starts.index("disk") < project.host.starts.index("db") < project.host.starts.index("n1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "is_crash"), [("db", False), ("disk", False), ("cache", False), ("mail", True), ("n2", True)]
 )
@@ -100,6 +101,7 @@ def test_only_a_fault_of_a_dependency_explains_an_exit(project: Project, target:
     assert project.host.state(target) == "down"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("link", "is_crash"), [("n1 db", False), ("n2 db", True), ("client n1", True)])
 def test_only_a_fault_on_the_way_to_a_dependency_explains_an_exit(project: Project, link: str, is_crash: bool) -> None:
     project.supervisor.fault_injected(1, link.split()[1:], [Link(*link.split())])

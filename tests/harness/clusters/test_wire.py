@@ -91,6 +91,7 @@ def test_a_condition_affects_its_link_alone(
     assert wire.ping(THERE, 10.0).outcome == "ok"
 
 
+@pytest.mark.slow
 def test_the_harness_can_connect_from_a_member(wire: WireNetwork) -> None:
     with wire.connect("n1", ("n2", ECHO_PORT), 10.0) as connection:
         connection.sendall(b"hello")
@@ -104,6 +105,7 @@ def test_the_harness_can_connect_from_a_member(wire: WireNetwork) -> None:
     wire.clear()
 
 
+@pytest.mark.slow
 def test_a_share_of_the_requests_is_reset(wire: WireNetwork) -> None:
     wire.apply({THERE: Condition(Mode.RESET, share=0.5)})
     outcomes = [wire.ping(THERE, 10.0).outcome for _ in range(60)]
@@ -121,6 +123,7 @@ def connected(wire: WireNetwork) -> Iterator[tuple[socket.socket, socket.socket]
             yield caller, callee
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", [Mode.RESET_RESPONSE, Mode.DROP_RESPONSE])
 def test_a_request_arrives_and_its_response_never_does(wire: WireNetwork, mode: Mode) -> None:
     before = wire.packets_hit().get("n1->n2", {}).get("responses lost", 0)
@@ -141,6 +144,7 @@ def test_a_request_arrives_and_its_response_never_does(wire: WireNetwork, mode: 
     assert wire.packets_hit()["n1->n2"]["responses lost"] == before + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["deliver", "reset"])
 @pytest.mark.parametrize("part", ["request", "response"])
 def test_the_chosen_message_is_held_back_until_it_is_delivered_or_lost(wire: WireNetwork, part: str, how: Any) -> None:
@@ -207,6 +211,7 @@ def test_a_poll_counts_only_on_a_connection_with_other_messages(wire: WireNetwor
         assert [seen.text for seen in watch.exchanges()] == ["INCR", "LPOP"]
 
 
+@pytest.mark.slow
 def test_a_share_of_the_responses_is_lost(wire: WireNetwork) -> None:
     wire.apply({THERE: Condition(Mode.RESET_RESPONSE, share=0.5)})
     outcomes = (wire.ping(THERE, 10.0).outcome for _ in range(100))
@@ -225,7 +230,7 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_packets_of_the_members_are_counted_by_link_and_pings_are_not(wire: WireNetwork) -> None:
     enter: list[str] = wire.enter  # type: ignore[attr-defined]
     for condition, what in ((Condition(Mode.DROP), "lost"), (Condition(Mode.LATENCY, latency_ms=1), "delayed")):
@@ -274,7 +279,7 @@ print(socket.create_connection(("10.77.0.2", 80), 10).recv(100).decode())
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_connections_to_a_replica_that_runs_elsewhere_are_handed_over(
     as_ordinary_user: Callable[..., list[str]],
 ) -> None:

@@ -127,23 +127,27 @@ def final(result, **fields):
 LOST = [write(1, 1), write(8.96, 2), read(9.2, 2), write(9.5, 3), read(11, 1)]
 
 
+@pytest.mark.slow
 def test_writes_that_were_seen_and_then_lost_in_a_takeover_are_accepted():
     checked = Checked(*LOST, final(1))
     assert checked.verdict == "valid"
     assert checked.accepted == ["accepted: 2 writes, the oldest 1.04 s before a takeover. Reason: Asynchronous."]
 
 
+@pytest.mark.slow
 def test_a_finding_prints_the_entry_that_accepts_it():
     line = Checked(*LOST, final(1), accept=()).entries
     assert line == "accept: [{lost_before: takeover, within_seconds: 1.5, reason: known bug}]"
     assert Checked(*LOST, final(1), **yaml.safe_load(line)).verdict == "valid"
 
 
+@pytest.mark.slow
 def test_a_run_without_final_reads_prints_no_entry_for_a_loss():
     checked = Checked(write(1, 1), write(9.5, 2), read(11, 1), accept=())
     assert checked.entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
 
 
+@pytest.mark.slow
 def test_a_stale_read_on_a_backup_prints_no_entry_for_a_loss():
     checked = Checked(write(1, 1), write(9.5, 2), read(11, 1, on="n3"), write(12, 3), final(3), accept=())
     assert checked.entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
@@ -154,6 +158,7 @@ def test_a_stale_read_after_a_crash_prints_no_entry_for_a_loss():
     assert Checked(*parts, accept=(), takeover_at=99).entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
 
 
+@pytest.mark.slow
 def test_a_stale_read_prints_no_entry_if_its_key_has_a_loss_that_none_accepts():
     parts = [write(1, 1), write(2, 2), read(2.2, 1), write(3, 3, outcome="info"), read(3.1, 3), final(2, on="n1")]
     checked = Checked(*parts, accept=(), takeover_at=99)
@@ -164,6 +169,7 @@ def test_a_stale_read_prints_no_entry_if_its_key_has_a_loss_that_none_accepts():
 ONLY_READ = [write(1, 1), write(5.5, 2, outcome="info"), read(5.6, 2), kill(6, power=True, until=7), read(8, 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [[final(1, on="n1")], [write(9, 3), final(3, on="n1")]], ids=["gone", "overwritten"])
 def test_a_lost_write_that_was_only_read_has_its_own_anomaly_and_entry(end):
     checked = Checked(*ONLY_READ, *end, accept=(), takeover_at=99)
@@ -175,6 +181,7 @@ def test_a_lost_write_that_was_only_read_has_its_own_anomaly_and_entry(end):
     assert accepted.accepted[0].startswith("accepted: 1 write, unacknowledged, the oldest 0.40 s before a power loss")
 
 
+@pytest.mark.slow
 def test_the_entry_for_unacknowledged_writes_accepts_no_acknowledged_one():
     parts = [*ONLY_READ, write(5.9, 7, key="y"), final(1, on="n1"), read(END + 3, None, key="y", on="n1")]
     checked = Checked(*parts, accept=[{**POWER_LOSS, "acknowledged": False}], takeover_at=99)
@@ -183,6 +190,7 @@ def test_the_entry_for_unacknowledged_writes_accepts_no_acknowledged_one():
     assert Checked(*parts, accept=[POWER_LOSS], takeover_at=99).verdict == "valid"
 
 
+@pytest.mark.slow
 def test_a_clean_restart_has_its_own_entry():
     restart = [{**event, "fault": "restart"} for event in kill(6, until=7)]
     parts = [write(1, 1), write(5, 2), restart, final(1, on="n1")]
@@ -191,6 +199,7 @@ def test_a_clean_restart_has_its_own_entry():
     assert Checked(*parts, **yaml.safe_load(checked.entries), takeover_at=99).verdict == "valid"
 
 
+@pytest.mark.slow
 def test_one_older_write_among_a_hundred_is_the_finding():
     recent = [write(9 + number / 200, number) for number in range(100, 200)]
     checked = Checked(write(1, 1), write(8, 2), *recent, final(1))
@@ -199,6 +208,7 @@ def test_one_older_write_among_a_hundred_is_the_finding():
     assert "within_seconds: 2," in checked.entries
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parts", "missed"),
     [
@@ -215,28 +225,34 @@ def test_an_accepted_loss_hides_nothing_on_its_key(parts, missed):
     assert missed in checked.missed <= {missed, 4}
 
 
+@pytest.mark.slow
 def test_a_lost_write_does_not_explain_a_later_refusal():
     refusal = operation(13, "cas", [4, 5], False)
     assert Checked(*LOST, write(12, 4), refusal, write(14, 6), final(6)).missed == {4}
 
 
+@pytest.mark.slow
 def test_a_lost_delete_does_not_explain_a_later_loss():
     assert 4 in Checked(write(1, 1), operation(9.5, "delete"), read(11, 1), write(12, 4), final(None)).missed
 
 
+@pytest.mark.slow
 def test_a_value_from_nowhere_remains():
     assert [finding.anomaly for finding in Checked(*LOST, final(77)).findings] == ["value from nowhere"]
 
 
+@pytest.mark.slow
 def test_a_loss_without_a_takeover_is_a_finding_that_no_entry_accepts():
     checked = Checked(write(1, 1), write(9.5, 2), final(1, on="n1"), takeover_at=99)
     assert (checked.missed, checked.accepted, checked.entries) == ({2}, [], "")
 
 
+@pytest.mark.slow
 def test_a_write_that_the_new_primary_has_shown_was_not_lost_in_the_takeover():
     assert Checked(write(1, 1), write(9.5, 2), read(11, 2), final(1)).missed == {2}
 
 
+@pytest.mark.slow
 def test_the_time_ends_when_the_old_primary_stops_serving():
     early = [write(1, 1), write(5, 2), final(1)]
     assert Checked(*early).missed == {2}
@@ -245,6 +261,7 @@ def test_the_time_ends_when_the_old_primary_stops_serving():
     assert Checked(*early, write(6, 3, outcome="fail"), write(9.9, 4, key="y")).missed == {2}
 
 
+@pytest.mark.slow
 def test_a_takeover_is_seen_in_the_writes_of_a_system_without_roles():
     leader = [{"type": "info", "process": "harness", "f": "possible leaders", "replicas": ["n1"], "time": 0}]
     parts = [*LOST, write(10.2, 9, key="y"), final(1)]
@@ -252,6 +269,7 @@ def test_a_takeover_is_seen_in_the_writes_of_a_system_without_roles():
     assert Checked(*parts, roles=[]).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "parts",
     [
@@ -271,6 +289,7 @@ def test_the_effects_of_an_accepted_loss_are_accepted(parts):
     assert Checked(write(1, 1), *parts).verdict == "valid"
 
 
+@pytest.mark.slow
 def test_deletes_are_matched_one_by_one():
     recent = [write(1, 1), operation(9.5, "delete"), read(9.6, None), final(1)]
     assert Checked(*recent).accepted[0].startswith("accepted: 1 delete, the oldest 0.50 s")
@@ -283,6 +302,7 @@ def add(at, element):
     return operation(at, "add", element)
 
 
+@pytest.mark.slow
 def test_elements_of_a_set_are_matched_one_by_one():
     parts = [add(1, 1), add(2, 2), add(9, 3), operation(9.1, "remove", 1, True), read(9.2, [2, 3]), add(12, 4)]
     assert Checked(*parts, final([1, 2, 4]), workload="set").verdict == "valid"
@@ -300,12 +320,14 @@ def appends(*final_lists):
     ]
 
 
+@pytest.mark.slow
 def test_appends_are_matched_one_by_one():
     assert Checked(*appends([1, 4], []), workload="list-append").verdict == "valid"
     assert Checked(*appends([1], []), workload="list-append").missed == {4}
     assert Checked(*appends([4], []), workload="list-append").missed == {1}
 
 
+@pytest.mark.slow
 def test_the_entry_for_lost_appends_also_covers_their_differing_lists():
     checked = Checked(
         *appends([1, 4], []),
@@ -324,6 +346,7 @@ def test_half_of_a_transaction_is_never_accepted():
     assert (checked.verdict, checked.accepted, checked.entries) == ("violation", [], "")
 
 
+@pytest.mark.slow
 def test_a_power_loss_is_not_a_crash():
     def checked(power):
         parts = [write(1, 1), write(5, 2), kill(6, ("n1", "n2", "n3"), power=power), final(1, on="n1")]
@@ -333,6 +356,7 @@ def test_a_power_loss_is_not_a_crash():
     assert checked(power=False).entries == "accept: [{lost_before: crash, within_seconds: 1, reason: known bug}]"
 
 
+@pytest.mark.slow
 def test_the_writes_of_a_replaced_primary_need_their_own_entry():
     roles = [
         {**sample, "role": "primary", "leader": "n1"} if sample["replica"] == "n1" else sample
@@ -344,6 +368,7 @@ def test_the_writes_of_a_replaced_primary_need_their_own_entry():
     assert Checked(write(1, 1), write(14, 2, on="n1"), final(1), roles=roles, accept=[OLD_PRIMARY]).missed == {2}
 
 
+@pytest.mark.slow
 def test_a_read_may_be_stale_for_a_bounded_time():
     parts = [write(1, 1), write(2, 2), read(2.3, 1, on="n3"), final(2)]
     assert Checked(*parts, accept=[STALE]).accepted == [
@@ -355,6 +380,7 @@ def test_a_read_may_be_stale_for_a_bounded_time():
     assert Checked(*parts).missed == {2}
 
 
+@pytest.mark.slow
 def test_staleness_covers_neither_a_loss_nor_an_update():
     lenient = [{**STALE, "stale_seconds": 99}]
     assert Checked(write(1, 1), write(2, 2), final(1), accept=lenient).verdict == "violation"
@@ -362,6 +388,7 @@ def test_staleness_covers_neither_a_loss_nor_an_update():
     assert Checked(write(1, 1), write(2, 2), update, final(3), accept=lenient).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("elements", "verdict"), [([1], "valid"), ([1, 77], "violation"), ([1, 5], "violation"), ([1, 3], "violation")]
 )
@@ -370,6 +397,7 @@ def test_a_stale_set_has_only_elements_that_were_added_by_then(elements, verdict
     assert Checked(*parts, final([1, 2, 3]), accept=[STALE], workload="set").verdict == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("x", "y", "verdict"),
     [
@@ -391,6 +419,7 @@ def test_stale_lists_must_be_a_past_state(x, y, verdict):
     assert (checked.verdict, checked.entries) == (verdict, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "update",
     [
@@ -408,6 +437,7 @@ def test_a_lost_transaction_may_not_read_a_value_from_nowhere():
     assert Checked(*appends([1, 4], []), wrong, workload="list-append").verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "parts",
     [
@@ -431,6 +461,7 @@ def test_a_read_is_accepted_as_stale_although_the_newer_write_is_not_acknowledge
     assert Checked(write(1, 1), *parts, accept=[STALE]).verdict == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "parts",
     [
@@ -465,6 +496,7 @@ def test_reads_that_may_be_stale_hide_no_other_violation(parts):
     assert Checked(write(1, 1), *parts, accept=[STALE]).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_a_stale_read_may_order_concurrent_writes_the_other_way():
     parts = [write(1, 1, takes=0.2), write(1.1, 2, takes=0.2), read(1.4, 1, on="n3"), read(1.5, 2), final(2)]
     assert Checked(*parts, accept=[STALE]).verdict == "valid"
@@ -476,6 +508,7 @@ def test_a_compare_and_set_orders_concurrent_writes_before_a_stale_read_does():
     assert Checked(*writes, read(2.7, 2, takes=0.2), final(4), accept=[STALE]).verdict == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(15))
 def test_a_random_history_is_a_violation_exactly_if_it_has_an_unlisted_miss(seed):
     print(f"seed {seed}")
@@ -496,7 +529,7 @@ def test_a_random_history_is_a_violation_exactly_if_it_has_an_unlisted_miss(seed
     assert Checked(*parts, final(values["x"][-1][1])).verdict == ("violation" if has_bug else "valid")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("workload", [{"register": {"delete": 1}}, "set", "log", "list-append"])
 def test_a_simulated_store_passes_only_with_a_wide_enough_entry(workload):
     def findings(seconds):
@@ -514,7 +547,7 @@ def test_a_simulated_store_passes_only_with_a_wide_enough_entry(workload):
     assert findings(0.01)[0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_final_reads_wait_for_an_accepted_lag_and_check_lists_what_is_accepted(tmp_path):
     system = {"primary-backup": {"replication": "async", "replication_interval_seconds": 0.3, "reads": "any"}}
     campaign = {"cluster": "simulated", "systems": system, "replicas": 3, "duration_seconds": 2, "accept": [STALE]}

@@ -142,6 +142,7 @@ def test_a_run_names_the_model_that_it_has_checked(checker, model):
     assert answer == f"{model} in 1 run: 6 operations, 1 of them during 1 fault."
 
 
+@pytest.mark.slow
 def test_a_lost_write_contradicts_linearizability():
     answer = table_of(crashed("linearizable", None).guarantees()).answer
     assert answer == "Not linearizable: a write was lost after a crash."

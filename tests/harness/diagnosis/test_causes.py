@@ -28,6 +28,7 @@ def write_without_n3(run):
     run.append(3002, "n1", "n2", NEW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arrival", "isolated", "cause"),
     [
@@ -47,6 +48,7 @@ def test_an_early_acknowledgment_is_named_only_if_it_mattered(run, arrival, isol
     assert run.lines()[0] == cause
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("has_client", "cause"), [(False, RECEIVED), (True, "")])
 def test_a_fetched_value_was_received_unless_a_client_may_have_asked_for_it(run, has_client, cause):
     run.write(3000, "n1", NEW)
@@ -72,6 +74,7 @@ def test_samples_may_skip_a_replica_that_does_not_own_their_key(is_by_key, cause
     assert run.lines()[0] == cause
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("next_write", "is_certain"), [(1020, True), (1500, False)])
 def test_gossip_may_skip_a_value_that_was_overwritten_soon(run, next_write, is_certain):
     run.write(1000, "n1", 8_000_001, "k8.0")
@@ -84,6 +87,7 @@ def test_gossip_may_skip_a_value_that_was_overwritten_soon(run, next_write, is_c
     assert ("n3 never received" in run.lines()[2]) == is_certain
 
 
+@pytest.mark.slow
 def test_a_loss_without_roles_is_not_blamed_on_the_read(run):
     run.leaders = []
     write_without_n3(run)
@@ -93,6 +97,7 @@ def test_a_loss_without_roles_is_not_blamed_on_the_read(run):
     assert "`leader_role`" in facts[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("usual_targets", [["n2"], ["n1", "n2"]], ids=["shards", "copies"])
 def test_a_router_is_no_part_of_a_majority(usual_targets):
     run = ScriptedCluster(samples=0)
@@ -111,6 +116,7 @@ def test_a_router_is_no_part_of_a_majority(usual_targets):
     assert (cause, write.partition(",")[0]) == ("", f"n3 forwarded the write of {NEW} to n2")
 
 
+@pytest.mark.slow
 def test_a_loss_between_two_leaders(run):
     run.leaders.append((2500, "n3"))
     run.deposed_until["n1"] = 4500
@@ -119,6 +125,7 @@ def test_a_loss_between_two_leaders(run):
     assert run.lines()[0] == "n1 and n3 were both leaders, and the write never reached n3"
 
 
+@pytest.mark.slow
 def test_a_stale_read_does_not_explain_a_later_loss(run):
     write_without_n3(run)
     run.read(3300, "n3", OLD)
@@ -127,6 +134,7 @@ def test_a_stale_read_does_not_explain_a_later_loss(run):
     assert run.lines()[0] == "n1 had received the write, restarted, and then lacked it"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "end", "is_named"), [("disk-full", 4000, True), ("disk-full", 2500, False), ("disk-slow", 4000, False)]
 )
@@ -138,6 +146,7 @@ def test_a_disk_that_failed_when_the_write_arrived(run, fault, end, is_named):
     assert (f"n1 and n2 could not write to disk when the write arrived ({fault} #1)." in run.lines()[3]) == is_named
 
 
+@pytest.mark.slow
 def test_more_copies_would_not_have_survived_a_restart_of_all_replicas(run):
     run.leaders = []
     run.write(3000, "n1", NEW)
@@ -146,6 +155,7 @@ def test_more_copies_would_not_have_survived_a_restart_of_all_replicas(run):
     assert run.lines()[0] == "n1 had received the write, restarted, and then lacked it"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_leader", "targets", "kind"),
     [(False, ["n1", "n2", "n3"], ""), (True, ["n1", "n2", "n3"], "too few copies"), (False, ["n1"], "too few copies")],
@@ -162,6 +172,7 @@ def test_too_few_copies_explain_a_loss_after_a_restart_of_all_only_with_a_leader
     assert (explanation.cause, explanation.cause_kind) == (EARLY, kind)
 
 
+@pytest.mark.slow
 def test_too_few_copies_explain_a_stale_read_after_a_restart_of_all(run):
     run.leaders = []
     run.write(3000, "n1", NEW)
@@ -170,6 +181,7 @@ def test_too_few_copies_explain_a_stale_read_after_a_restart_of_all(run):
     assert run.explanation().cause_kind == "too few copies"
 
 
+@pytest.mark.slow
 def test_a_quorum_read_after_all_replicas_have_restarted(run):
     run.replicated_write(3000, NEW)
     run.fault("kill", 5000, 5500, "n1", "n2", "n3")
@@ -187,6 +199,7 @@ def read_with_timeout(run, at, result, key="k0.0"):
     run.message(at + 4, "n3", "n1", {}, "/get/k5.0", response={"value": None})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "result", "cause"),
     [("k0.0", OLD, ""), ("k1.0", None, "n3 answered from its own copy without hearing from another replica")],
@@ -203,6 +216,7 @@ def test_a_replica_that_responded_only_to_other_requests_is_not_blamed(run, key,
     assert run.lines()[0] == cause
 
 
+@pytest.mark.slow
 def test_a_response_with_a_value_is_not_the_source_of_an_empty_result(run):
     run.replicated_write(3000, NEW, "k1.0")
     run.write(7990, "n1", NEW + 1, "k1.0", end=9000)
@@ -211,6 +225,7 @@ def test_a_response_with_a_value_is_not_the_source_of_an_empty_result(run):
     assert not run.lines()[0].startswith("n1")
 
 
+@pytest.mark.slow
 def test_an_empty_response_is_the_source_of_an_empty_result(run):
     run.replicated_write(3000, NEW, "k1.0")
     run.read(8000, "n3", None, "k1.0")
@@ -218,6 +233,7 @@ def test_an_empty_response_is_the_source_of_an_empty_result(run):
     assert run.lines()[0] == "n1 had already received the write, but answered from an older state"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anomaly", "cause"),
     [
@@ -234,6 +250,7 @@ def test_restarts_of_other_replicas_explain_only_a_write_that_is_gone(run, anoma
     assert run.lines(anomaly=anomaly)[0] == cause
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_lost", "cause"), [(True, "n3 answered from its own copy while it was cut off"), (False, "")]
 )
@@ -245,6 +262,7 @@ def test_a_quorum_read_without_responses(run, is_lost, cause):
     assert run.lines()[0] == cause
 
 
+@pytest.mark.slow
 def test_a_late_response_to_a_quorum_read_is_no_copy(run):
     write_without_n3(run)
     run.read(4500, "n3", NEW)
@@ -253,6 +271,7 @@ def test_a_late_response_to_a_quorum_read_is_no_copy(run):
     assert "n3 saw 1000025 only in a forwarded request or a response" in run.lines()[2]
 
 
+@pytest.mark.slow
 def test_a_replica_that_responded_with_the_write_is_not_blamed(run):
     run.replicated_write(3000, NEW, key="k1.0")
     run.read(3300, "n3", None, key="k1.0")
@@ -260,6 +279,7 @@ def test_a_replica_that_responded_with_the_write_is_not_blamed(run):
     assert run.lines()[0] == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("request_body", "cause"), [(b"k1.0\x38\x01", RECEIVED), (b"encoded", "")])
 def test_the_request_of_another_client_does_not_change_who_served_a_read(run, request_body, cause):
     run.replicated_write(3000, NEW, key="k1.0")
@@ -275,6 +295,7 @@ def test_a_key_is_not_found_within_a_longer_key(run):
     assert [values.has_key(data, "k0.0") for data in (b"k0.08", b"k0.01", b"k0.018")] == [True, False, False]
 
 
+@pytest.mark.slow
 def test_the_best_explained_proof_comes_first(run):
     run.write(1500, "n1", 5, key="k1.0")
     run.read(1600, "n2", None, key="k1.0")
@@ -284,6 +305,7 @@ def test_the_best_explained_proof_comes_first(run):
     assert [finding.key for finding in run.checks()[0].findings] == ["k2.0", "k1.0"]
 
 
+@pytest.mark.slow
 def test_an_unexplained_loss_stays_before_a_stale_read(run):
     run.write(1500, "n1", 5)
     run.final_reads(8000, "n2", OLD)
@@ -293,6 +315,7 @@ def test_an_unexplained_loss_stays_before_a_stale_read(run):
     assert [finding.anomaly for finding in run.checks()[0].findings] == ["lost write", "stale read"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("result", "text"), [(9_000_001, "p0 wrote 9000001 to k9.0, not to k0.0."), (7, "never written")]
 )
@@ -303,6 +326,7 @@ def test_the_value_of_another_key_is_not_called_unwritten(run, result, text):
     assert ("another key" in finding.sentence) != ("never written" in finding.sentence)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("response", "shown"),
     [
@@ -319,6 +343,7 @@ def test_a_response_to_a_client_is_shown_without_secrets(run, response, shown):
     assert run.lines()[1].endswith(shown)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("word", "is_shown"),
     [
@@ -342,6 +367,7 @@ RESTARTED = "n1 had received the write, restarted, and then lacked it"
 SURVIVORS = (OLD, 9_000_010)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "cause", "sentence"),
     [
@@ -375,6 +401,7 @@ def test_a_power_loss_is_blamed_only_if_it_discarded_the_value(run, files, cause
     assert (lines[0], " ".join(lines[3:-1])) == (cause, sentence)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("row", "effect"),
     [
@@ -393,6 +420,7 @@ def test_an_undone_entry_is_blamed_if_it_alone_has_removed_the_value(run, row, e
     assert run.lines()[0] == f"n1 had received the write, and lacked it after a power loss had {effect}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_complete", "is_stated"), [(True, True), (False, False)])
 def test_no_file_had_the_value_if_no_file_had_changed(run, is_complete, is_stated):
     run.replicated_write(3000, NEW)
@@ -413,6 +441,7 @@ def test_a_replica_that_only_forwarded_the_write_is_not_named():
     assert run.lines()[0] == "n1 had received the write, and it was missing after a restart"
 
 
+@pytest.mark.slow
 def test_an_acknowledgment_by_a_former_leader_names_its_successor(run):
     run.fault("partition", 2000, 6000, "n1")
     run.write(2100, "n1", NEW, end=4000)
@@ -421,6 +450,7 @@ def test_an_acknowledgment_by_a_former_leader_names_its_successor(run):
     assert run.lines()[0] == f"{EARLY}, and after n2 had replaced it as the leader"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("written_ms", "is_temporary"), [(4000, True), (8200, False)])
 def test_a_stale_read_is_temporary_if_its_replica_shows_an_earlier_write_again(run, written_ms, is_temporary):
     run.replicated_write(3000, NEW)
@@ -442,6 +472,7 @@ def test_no_value_is_called_older_if_either_read_may_be_wrong(run):
     assert (finding.anomaly, finding.omission, finding.explanation.cause) == ("order reversed", None, "")
 
 
+@pytest.mark.slow
 def test_a_replica_that_fetches_the_value_for_a_later_read_had_only_not_received_it_yet(run):
     run.write(3000, "n1", NEW)
     run.read(3300, "n3", OLD)

@@ -121,6 +121,7 @@ def test_a_slow_disk_is_no_disk_error(faults, lacking):
     assert finished(run).lacks(WRITES, "disk", counts.DISK_ERRORS) == lacking
 
 
+@pytest.mark.slow
 def test_a_fault_counts_recent_writes_and_an_earlier_restart():
     run = with_data()
     once = finished(outage(run, writes=False)).guarantees().met["crash"]

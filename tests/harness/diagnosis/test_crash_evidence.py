@@ -61,6 +61,7 @@ def loss(*seconds):
     return Finding("linearizable", "lost write", "gone", operations=[{"call": time * SECOND} for time in seconds])
 
 
+@pytest.mark.slow
 def test_a_failed_start_keeps_the_files_of_its_restart_and_a_working_command(replica):
     (replica.folder / "empty").mkdir()
     (replica.folder / "link").symlink_to("log")
@@ -76,6 +77,7 @@ def test_a_failed_start_keeps_the_files_of_its_restart_and_a_working_command(rep
     assert kept.remarks == snapshot(["Symbolic links are left out: link."])
 
 
+@pytest.mark.slow
 def test_a_loss_keeps_the_first_and_the_last_restart_between_its_write_and_its_read(replica):
     replica.kill(b"a", left="torn", start=4096, end=5000)
     for _ in range(3):
@@ -88,6 +90,7 @@ def test_a_loss_keeps_the_first_and_the_last_restart_between_its_write_and_its_r
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("key", "listed"), [("k2", "delete of k2"), ("k9", "delete of k1, delete of k2 and 1 more")])
 def test_a_loss_names_the_entries_that_the_first_power_loss_after_its_write_has_undone(replica, key, listed):
     for names in (["early"], ["k1", "k2", "k3"], ["late"]):
@@ -126,6 +129,7 @@ def test_files_beyond_a_limit_are_reported_as_missing(replica, monkeypatch, limi
     assert "1 MiB" in first.remarks[0]
 
 
+@pytest.mark.slow
 def test_the_mount_points_in_a_private_tmp_are_not_kept(replica):
     (temporary := replica.run / "n1.tmp").mkdir()
     (temporary / "a file of the user").touch()
@@ -163,6 +167,7 @@ def kept_kills(evidence):
     return [int(files.path.removeprefix("crashes/")[0]) for files in evidence.kept] if evidence else []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("finding", "kills"),
     [
@@ -192,6 +197,7 @@ def test_files_are_kept_for_the_first_violation_of_each_anomaly_and_cause(replic
     assert [kept_kills(finding.crash) for check in checks for finding in check.findings] == [[], [1], [], [1]]
 
 
+@pytest.mark.slow
 def test_the_nearest_partly_written_file_on_each_side_of_the_write_is_described(replica):
     for _ in range(4):
         replica.kill(b"a", left="torn", start=1, end=2)
@@ -223,6 +229,7 @@ def test_kept_files_name_their_replica_and_their_kill(replica):
     assert replace(kept, command="") == KeptFiles("n1", 1, "crashes/1-n1", archive="crashes.tar.gz")
 
 
+@pytest.mark.slow
 def test_the_names_of_a_replica_s_files_are_only_inside_the_archive(replica):
     (replica.folder / "localhost:8000.state").write_text("state")
     replica.kill(b"a")

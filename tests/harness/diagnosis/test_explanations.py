@@ -186,7 +186,7 @@ for line in sys.stdin:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @both_clocks
 def test_a_response_is_shown_with_its_sender_and_its_error_code(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "node.py", FORWARDING_STORE)
@@ -231,6 +231,7 @@ def test_a_stale_read_from_a_service() -> None:
     assert counter_summary(("n2", "cas", 3), ("n1", "cas", 5), final=5) == ""
 
 
+@pytest.mark.slow
 def test_the_report_draws_the_stored_messages_of_a_batch_as_text(run: ScriptedTraffic, tmp_path: Path) -> None:
     others = [*range(100, 157), *range(158, 200)]
     for value in others:

@@ -33,6 +33,7 @@ def result_of(run, directory):
     return record.results()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "leader", "writer", "is_failover"),
     [

@@ -57,6 +57,7 @@ def test_an_injection_has_the_kind_of_its_real_effect():
     assert kind_of_injection(fault("kill", 1, 2, description="power fails")) == "power loss"
 
 
+@pytest.mark.slow
 def test_the_planned_kinds_are_those_of_the_schedule(tmp_path):
     assert planned_kinds(spec_of(tmp_path, [COMMIT])) == ["network"]
 

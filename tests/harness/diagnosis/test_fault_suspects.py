@@ -51,6 +51,7 @@ def restart_and_miss(run):
     run.final_reads(8000, "n1", OLD)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_traffic", [True, False])
 def test_a_later_restart_is_not_blamed_for_a_write_that_may_have_been_rolled_back(run, has_traffic):
     write_while_cut_off(run)
@@ -60,6 +61,7 @@ def test_a_later_restart_is_not_blamed_for_a_write_that_may_have_been_rolled_bac
     assert kinds_of_loss(run, has_traffic) == [["network"]]
 
 
+@pytest.mark.slow
 def test_a_deposed_leader_gives_up_a_write_that_reached_the_others_too_late(run):
     run.leaders = [(0, "n1"), (2500, "n2")]
     write_while_cut_off(run)
@@ -69,6 +71,7 @@ def test_a_deposed_leader_gives_up_a_write_that_reached_the_others_too_late(run)
     assert (run.explanation().cause_kind, kinds_of_loss(run, True)) == ("too few copies", [["network"]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("evidence", ["read", "copies"])
 def test_a_restart_is_blamed_if_the_write_has_survived_the_partition(run, evidence):
     write_while_cut_off(run)
@@ -80,6 +83,7 @@ def test_a_restart_is_blamed_if_the_write_has_survived_the_partition(run, eviden
     assert (run.explanation().cause_kind, kinds_of_loss(run, True)) == ("restart", [["crash"]])
 
 
+@pytest.mark.slow
 def test_a_restart_during_the_partition_leaves_the_cause_open(run):
     write_while_cut_off(run)
     run.fault("kill", 2200, 2500, *ALL)
@@ -87,6 +91,7 @@ def test_a_restart_during_the_partition_leaves_the_cause_open(run):
     assert (run.explanation().cause_kind, kinds_of_loss(run, True)) == ("", [["network", "crash"]])
 
 
+@pytest.mark.slow
 def test_a_restart_that_loses_other_writes_remains_suspect(run):
     write_while_cut_off(run)
     run.write(6000, "n1", NEW + 1, "k1.0")
@@ -96,6 +101,7 @@ def test_a_restart_that_loses_other_writes_remains_suspect(run):
     assert sorted(kinds_of_loss(run, False)) == [["crash"], ["network", "crash"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "targets", "is_read", "kinds"),
     [

@@ -19,6 +19,7 @@ def written_before(fault, *checkers, **injection):
     return run
 
 
+@pytest.mark.slow
 def test_a_valid_run_earns_held_for_what_it_could_have_seen():
     run = written_before("kill", power="reached")
     run.read("a", 1)
@@ -83,6 +84,7 @@ def stale_during_partition(*checkers):
     return run
 
 
+@pytest.mark.slow
 def test_a_stale_read_stands_only_under_its_fault_and_leaves_the_writes_held():
     run = stale_during_partition()
     run.finish({"a": 1, "b": 3, "c": 4})
@@ -113,6 +115,7 @@ def test_a_replica_that_never_serves_again_is_named():
 WAIT = [observation(REPEATING, ""), observation(LAST_ROUND, "")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("events", "anomaly", "cell"),
     [(WAIT, "lost write", "lost write"), ([*WAIT, observation(STOPPED_WAITING, "")], "missing write", "missing")],

@@ -72,6 +72,7 @@ def test_the_rules_have_distinct_names():
 # ---- who has to be hit
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("power", "kind"), [(None, "crash"), ("reached", "power loss")])
 def test_a_restart_of_all_tests_the_data_and_that_of_one_replica_tests_the_recovery(power, kind):
     everyone = with_data()
@@ -103,6 +104,7 @@ def may_have_spared_leader(*runs):
     return any(sentence.endswith("The leader may have been spared.") for sentence in table_of(*runs).advice)
 
 
+@pytest.mark.slow
 def test_the_report_says_so_until_a_conclusive_run_has_cut_off_the_leader():
     follower = cut_off("n2", "follower", ["n1"]).guarantees()
     leader = cut_off("n1", "leader", ["n1"])
@@ -111,6 +113,7 @@ def test_the_report_says_so_until_a_conclusive_run_has_cut_off_the_leader():
     assert not may_have_spared_leader(follower, leader.guarantees())
 
 
+@pytest.mark.slow
 def test_an_unknown_leader_takes_a_fault_of_each_replica_that_takes_writes(tmp_path):
     first, second = (
         cut_off(replica, None, ["n1", "n3"], **described(tmp_path)).guarantees() for replica in ("n1", "n3")
@@ -163,6 +166,7 @@ def test_replicas_that_were_down_one_after_the_other_could_restore_each_other():
     assert finished(run).lacks(WRITES, "crash", TOTAL_OUTAGES) == "all replicas down"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fault", "kind"), [("partition", "network"), ("pause", "pause"), ("kill", "crash")])
 @pytest.mark.parametrize(
     ("injection", "steps"),
@@ -180,6 +184,7 @@ def test_without_writes_during_an_outage_the_recovery_and_the_reads_are_thin(fau
     assert run.lacks(READS, kind, WRITES_DURING) == ("" if fault == "kill" else "write during fault")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("targets", [ALL, ALL[1:]])
 def test_a_system_that_each_outage_stops_has_never_had_to_catch_up(targets):
     run = with_data()
@@ -243,6 +248,7 @@ def test_a_write_that_overlaps_the_start_or_the_end_of_an_outage_was_not_missed(
 # ---- what may have repaired the damage
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restart", ["kill", "restart", "replace", "wipe"])
 def test_a_later_restart_takes_the_credit_for_a_recovery(restart):
     run = outage(with_data(), "partition", **FOLLOWER)
@@ -433,6 +439,7 @@ def test_a_delete_counts_only_if_it_removed_a_value_for_good(changes):
     assert finished(outage(run, writes=False)).unmet(DELETES, "crash") == "lasting delete"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("steps", "unmet"),
     [
@@ -472,6 +479,7 @@ def test_other_systems_with_stale_reads_need_no_overwrite():
 # ---- doubts about the client and the run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("event", "unmet"),
     [

@@ -70,6 +70,7 @@ def test_which_symptoms_are_the_known_bug(known, change, is_covered):
     assert covers(Symptom(**known), Symptom(**known | change)) == is_covered
 
 
+@pytest.mark.slow
 def test_only_the_same_crash_has_the_same_error():
     def error_of(log):
         finding = Finding("liveness", "replica crashed", "")
@@ -113,10 +114,12 @@ KILL = kill(2, until=4)
 ACCEPTED = ["accepted: 1 finding, stale read. Reason: Ticket 17."]
 
 
+@pytest.mark.slow
 def test_the_known_finding_is_accepted():
     assert check(STALE, KILL, stale_read(3, "x"), RECOVERED) == ("valid", set(), ACCEPTED)
 
 
+@pytest.mark.slow
 def test_the_same_anomaly_without_the_fault_is_new():
     assert check(STALE, KILL, stale_read(3, "x"), stale_read(1, "y"), RECOVERED) == (
         "violation",
@@ -130,6 +133,7 @@ def with_cause(cause, checks):
     return map_findings(lambda finding: replace(finding, explanation=explanation), checks)
 
 
+@pytest.mark.slow
 def test_the_same_anomaly_with_another_cause_is_new():
     def verdict_with(cause):
         explain = partial(with_cause, cause)
@@ -138,6 +142,7 @@ def test_the_same_anomaly_with_another_cause_is_new():
     assert (verdict_with("restart"), verdict_with("wrong order")) == ("valid", "violation")
 
 
+@pytest.mark.slow
 def test_more_accepted_findings_than_a_checker_reports_hide_no_other_key():
     accepted = [stale_read(2.1 + number / 30, f"k{number}") for number in range(45)]
     power_loss = [{**event, "number": 2} for event in kill(15, power=True, until=16)]
@@ -146,6 +151,7 @@ def test_more_accepted_findings_than_a_checker_reports_hide_no_other_key():
     assert check(STALE, KILL, *accepted, power_loss, stale_read(15.5, "z"), RECOVERED, **limit)[0] == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("end", "anomaly"), [(LAST_ROUND, "resurrected key"), (STOPPED_WAITING, "missing delete")])
 def test_an_accepted_loss_is_no_part_of_a_second_bug(end, anomaly):
     def read_twice(at, result, key):
@@ -168,6 +174,7 @@ def test_an_accepted_finding_does_not_stand_in_for_the_conditions_of_valid():
     assert check(STALE, KILL, stale_read(3, "x"), unread)[0] == "unknown"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("data_seen", "verdict"),
     [
@@ -181,6 +188,7 @@ def test_a_replica_that_stays_behind_is_accepted(data_seen, verdict):
     assert check(BEHIND, KILL, write(3, 1), read(5, 1), condition(DATA_SEEN_AGAIN, **data_seen), behind)[0] == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
@@ -202,7 +210,7 @@ def test_a_file_that_is_no_finding_is_rejected(tmp_path, place, text, problem):
         load_campaign(tmp_path / "plan.yaml")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("cause", ["its own", "wrong order"])
 def test_a_stored_run_keeps_its_verdict_without_the_file(tmp_path, monkeypatch, cause):
     monkeypatch.chdir(tmp_path)

@@ -80,7 +80,7 @@ def test_the_traceback_of_another_thread_is_no_part_of_a_warning(tmp_path: Path)
     assert [(kind.text, kind.count) for kind in new_warnings(tmp_path, [])] == [("ERROR torn", 2)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_log_that_is_too_long_is_counted_in_part(tmp_path: Path) -> None:
     write_logs(tmp_path, n1=[(0, "up"), (1, "\n".join(["WARN " + "x" * 994] * 5000))])
     (sentence,) = warning_sentences(new_warnings(tmp_path, []))
@@ -121,6 +121,7 @@ def test_a_state_is_not_quoted_if_a_later_line_replaces_it(tmp_path: Path, later
     assert describe_stall_from_logs(tmp_path, ["n1", "n2"], 4 * SECOND) == expected
 
 
+@pytest.mark.slow
 def test_lines_of_a_late_start_do_not_displace_warnings(tmp_path: Path) -> None:
     banner = ["oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo", "Redis version=7.0.15, bits=64", "Configuration loaded"]
     start = [(0.1, f"7:C 25 Dec 2026 18:58:22.553 # {line}") for line in [*banner, "WARNING no overcommit"] * 2]

@@ -39,6 +39,7 @@ FAULTS_BY_HISTORY = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FAULTS_BY_HISTORY)
 def test_a_fault_is_suspected_unless_the_loss_precedes_it(name):
     steps, faults = FAULTS_BY_HISTORY[name]
@@ -52,6 +53,7 @@ def test_the_proof_names_the_missing_element_in_the_first_and_the_final_read():
     assert finding.omission.read < finding.omission.final_read
 
 
+@pytest.mark.slow
 def test_the_summary_of_a_loss_does_not_say_that_the_transactions_are_correct():
     assert check_of_loss(LATER_APPEND).sentence.startswith(
         "the final reads show that acknowledged writes were lost; required: "

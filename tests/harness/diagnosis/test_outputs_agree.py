@@ -92,7 +92,7 @@ def replace_sentences(monkeypatch):
     monkeypatch.setattr(result_module, "round_times", lambda sentence, **_: "placeholder")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_all_outputs_name_the_same_loss_and_cause(tmp_path, capsys):
     staged = StagedSearch(tmp_path)
     result = execute("a loss in a failover", staged.directory.with_name("run"))
@@ -101,7 +101,7 @@ def test_all_outputs_name_the_same_loss_and_cause(tmp_path, capsys):
     assert [name for name, text in outputs.items() if "lost" not in text] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_new_rule_appears_in_all_outputs(tmp_path, capsys, monkeypatch):
     def full_moon(proof):
         return FoundCause("the moon was full", kind="moon") if proof.write else None
@@ -115,7 +115,7 @@ def test_a_new_rule_appears_in_all_outputs(tmp_path, capsys, monkeypatch):
     assert result.guarantees.damage[0].cause == staged.search.state.findings[0].cause == "moon"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("case", CASES)
 def test_the_page_and_the_damage_agree_about_each_finding(case, tmp_path):
     result = execute(case, tmp_path)
@@ -130,7 +130,7 @@ def test_the_page_and_the_damage_agree_about_each_finding(case, tmp_path):
             assert finding.diagnosis.cause.replicas[0] == finding.omission.origin
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_older_run_gets_the_diagnoses_that_a_new_run_stores(tmp_path):
     result = execute("a loss in a failover", tmp_path)
     stored = json.loads((tmp_path / "results.json").read_text("utf-8"))
@@ -188,6 +188,7 @@ def junit_lines(staged):
     return _job_summary("title", summary_of(search), search, staged.directory, staged.directory).sections[0].lines
 
 
+@pytest.mark.slow
 def test_the_junit_file_of_a_search_names_the_seed_of_its_proof(tmp_path):
     staged = StagedSearch(tmp_path)
     staged.add_stale_read()
@@ -195,6 +196,7 @@ def test_the_junit_file_of_a_search_names_the_seed_of_its_proof(tmp_path):
     assert "seed 4242 " in junit_lines(staged)[0]
 
 
+@pytest.mark.long
 def test_the_junit_file_of_a_search_names_the_cause(tmp_path):
     staged = StagedSearch(tmp_path)
     run = staged.add_stale_read(cause="n3 answered from its own copy")
@@ -210,6 +212,7 @@ def outputs_of_checks(checks, directory, capsys):
     return result, capsys.readouterr().out, make_report(directory)[0].read_text(), case_of_run(result)[-1].text
 
 
+@pytest.mark.slow
 def test_a_proof_that_two_checkers_report_is_counted_and_shown_once(tmp_path, capsys):
     def check(checker, *numbers):
         dequeue = {"process": 1, "f": "dequeue", "value": None, "type": "ok", "call": 1, "return": 2}
@@ -226,6 +229,7 @@ def test_a_proof_that_two_checkers_report_is_counted_and_shown_once(tmp_path, ca
     assert page.count('<details class="finding"') == junit.count("- It came twice.") == 3
 
 
+@pytest.mark.slow
 def test_the_summary_of_a_violation_does_not_call_the_same_anomaly_allowed(tmp_path, capsys):
     check = replace(checked(lost_update("x@rr")), allowed=checked(lost_update("x@rc")).allowed)
     _, terminal, page, _ = outputs_of_checks([check], tmp_path, capsys)
@@ -233,6 +237,7 @@ def test_the_summary_of_a_violation_does_not_call_the_same_anomaly_allowed(tmp_p
     assert "The level was read committed." in page.partition('<section id="allowed"')[2]
 
 
+@pytest.mark.slow
 def test_similar_findings_without_a_cause_are_not_said_to_share_one(tmp_path, capsys):
     findings = [
         Finding("linearizable", "value from nowhere", "It is not of this key.", key, other_key="z") for key in "xy"

@@ -28,6 +28,7 @@ def test_the_traffic_of_clients_is_no_traffic_between_replicas():
     assert not run.recorded().has_traffic
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_plain", "shown"), [(True, "walrus 1000025"), (False, "*** 1000025")])
 def test_only_the_messages_of_a_built_in_protocol_are_known_to_have_no_secret(is_plain, shown):
     run = PacketRun()

@@ -90,6 +90,7 @@ def test_a_pcap_file_is_private_and_has_the_delivered_packets(tmp_path):
     assert content.count(b"secret") == 1
 
 
+@pytest.mark.slow
 def test_a_bulk_transfer_does_not_displace_the_other_packets():
     wire = Wire()
     there, _ = wire.connect("n1", "n2")

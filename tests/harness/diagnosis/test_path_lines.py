@@ -56,6 +56,7 @@ def test_a_forwarded_write_that_never_came_back():
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "ending"), [(3, "n3 at 1.002 s and n4 at 1.002 s."), (4, "n4 at 1.002 s and 1 more.")]
 )
@@ -223,6 +224,7 @@ def test_an_absence_needs_two_values_that_were_acknowledged_before_the_kill_and_
     assert files_line(run) == ("No file of n2 had 1000025 at the kill." if is_proved else "")
 
 
+@pytest.mark.slow
 def test_an_absence_is_limited_to_the_directory_if_other_places_were_not_searched():
     run = killed({"n2": {}}, MissedRun(copies=BOTH, result=None))
     run.events[-3]["crash_files"] = CrashFiles(
@@ -235,6 +237,7 @@ def test_an_absence_is_limited_to_the_directory_if_other_places_were_not_searche
 # ---- A route with a hidden hop
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arrival", [3000, 5010])
 def test_a_write_that_was_seen_to_arrive_is_not_called_missing_if_an_earlier_hop_was_hidden(arrival):
     run = MissedRun()

@@ -50,6 +50,7 @@ def lose_in_a_failover(run):
     run.final_reads(6000, "n2", OLD)
 
 
+@pytest.mark.slow
 def test_the_record_of_a_loss_in_a_failover(run):
     lose_in_a_failover(run)
     assert diagnosis_of(run) == Diagnosis(
@@ -70,11 +71,13 @@ def test_a_stored_diagnosis_is_kept_next_to_a_missing_one(run):
     assert [finding.diagnosis.guarantee for finding in result.findings] == ["as stored", "reads are current"]
 
 
+@pytest.mark.slow
 def test_the_timeline_explains_no_finding_about_a_program_or_a_step(run):
     lose_in_a_failover(run)
     assert diagnosis_of(run, trusts_timeline=False).cause is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("explanation", "cause"),
     [
@@ -90,6 +93,7 @@ def test_the_path_of_a_value_overrules_the_timeline(run, explanation, cause):
     assert cause_of(run, explanation=explanation) == cause
 
 
+@pytest.mark.slow
 def test_an_update_of_a_stale_value_keeps_its_cause_without_a_kind(run):
     lose_in_a_failover(run)
     explanation = MessageExplanation("", [], [], "n2 lacked it", cause_kind="not received")
@@ -97,6 +101,7 @@ def test_an_update_of_a_stale_value_keeps_its_cause_without_a_kind(run):
     assert cause == FindingCause(phrase="n2 lacked it", evidence="path")
 
 
+@pytest.mark.slow
 def test_the_evidence_of_a_crash_is_its_failed_start(run):
     lose_in_a_failover(run)
     crash = {
@@ -116,6 +121,7 @@ def test_a_new_leader_that_returns_a_deleted_value_took_over_without_the_delete(
     assert cause_of(run, anomaly="resurrected key") == ("n2 took over without the delete", "n1", "n2")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "leaders",
     [[], [(0, "n1")], [(0, "n1"), (1500, "n2")], [(0, "n1"), (6500, "n2")], [(0, "n2"), (2500, "n3"), (3000, "n2")]],
@@ -128,6 +134,7 @@ def test_only_a_takeover_between_the_write_and_the_read_is_a_cause(run, leaders)
     assert cause_of(run) is None
 
 
+@pytest.mark.slow
 def test_the_writer_that_takes_over_itself_is_no_successor(run):
     run.leaders = [(0, "n2"), (3000, "n1")]
     run.write(2000, "n1", NEW)
@@ -135,12 +142,14 @@ def test_the_writer_that_takes_over_itself_is_no_successor(run):
     assert diagnosis_of(run).cause is None
 
 
+@pytest.mark.slow
 def test_of_several_takeovers_the_last_leader_is_named(run):
     lose_in_a_failover(run)
     run.leaders.append((4000, "n3"))
     assert diagnosis_of(run).cause.phrase == "n3 took over without it"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("time", "reader", "is_named"), [(4000, "n2", False), (3000, "n2", False), (2500, "n2", True), (4000, "n1", True)]
 )
@@ -150,6 +159,7 @@ def test_a_leader_that_has_shown_the_write_did_not_take_over_without_it(run, tim
     assert (cause_of(run, anomaly="lost write") is not None) == is_named
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reader", "is_named"), [("n2", True), ("n3", False)])
 def test_a_takeover_explains_a_stale_read_only_at_the_new_leader(run, reader, is_named):
     run.write(2000, "n1", NEW)
@@ -159,6 +169,7 @@ def test_a_takeover_explains_a_stale_read_only_at_the_new_leader(run, reader, is
     assert cause_of(run, anomaly="stale read") == (cause if is_named else None)
 
 
+@pytest.mark.slow
 def test_a_takeover_does_not_explain_a_wrong_order(run):
     lose_in_a_failover(run)
     assert cause_of(run, anomaly="order reversed") is None
@@ -167,6 +178,7 @@ def test_a_takeover_does_not_explain_a_wrong_order(run):
 # ---- cut links and pauses
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "last", "reader", "takeover", "is_named"),
     [
@@ -194,6 +206,7 @@ def test_a_store_that_may_lag_may_acknowledge_a_write_while_it_is_cut_off(run):
     assert cause_of(run, anomaly="stale read", checker="staleness") is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "first", "last", "target", "phrase"),
     [
@@ -291,6 +304,7 @@ def test_servers_that_all_take_writes_are_no_rivals(run):
 # ---- a leader that drops a write, with recorded traffic
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_roles", [True, False])
 @pytest.mark.parametrize("reader", ["n1", "n2"])
 def test_replication_is_not_blamed_for_a_write_that_the_only_leader_has_dropped(has_roles, reader):
@@ -303,6 +317,7 @@ def test_replication_is_not_blamed_for_a_write_that_the_only_leader_has_dropped(
     assert "any other replica" not in run.explanation().cause
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("writer", "time", "is_blamed"), [("n2", 2500, True), ("n1", 2500, False), ("n2", 1200, False), ("n2", 3500, False)]
 )

@@ -171,6 +171,7 @@ def test_such_an_anomaly_has_no_other_explanation():
 # ---- Losses
 
 
+@pytest.mark.slow
 def test_a_loss_is_explained_by_the_last_read_if_the_write_still_existed_after_the_read_of_the_proof():
     run = MissedRun(copies=BOTH)
     run.shows(6000, "n1")
@@ -187,6 +188,7 @@ def test_a_loss_is_explained_by_the_read_of_its_proof_if_that_shows_a_cause():
     assert explained(run, anomaly="lost write").cause == "n3 had already received the write, but did not keep it"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("last_reader", "shown"), [("n2", "n2 returned 1000020 at 8.010 s"), ("n3", "n3 returned 1000020 at 5.010 s")]
 )

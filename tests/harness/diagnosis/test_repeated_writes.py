@@ -51,6 +51,7 @@ def test_two_copies_of_a_request_begin_with_the_same_words(first, second, is_cop
     assert bool(copies(forwarding(first, second))) == is_copy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "last", "expected"),
     [(1200, 1200, [1100, 1200]), (1201, 1300, [1100, 1300]), (1301, 1400, None), (0, 1199, None)],
@@ -59,6 +60,7 @@ def test_the_second_copy_must_arrive_between_two_times(first, last, expected):
     assert copies(forwarding(FORWARD, FORWARD, FORWARD), first, last) == expected
 
 
+@pytest.mark.slow
 def test_the_repetitions_of_a_leader_or_of_another_replica_are_no_copies():
     other = forwarding(FORWARD)
     other.send(1200, "n3", "n1", FORWARD)

@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster, http_request, http_response
 
+pytestmark = pytest.mark.slow
+
 OLDER = 1_000_015
 OLD = 1_000_020
 NEW = 1_000_025

@@ -46,6 +46,7 @@ def test_the_rules_of_each_cell(guarantee):
         assert {rule.name for rule in RULES if rule.applies_to(guarantee, kind)} == expected, kind
 
 
+@pytest.mark.slow
 def test_a_cell_is_unknown_if_it_was_tested_but_the_result_is_in_doubt():
     assert names(state="unknown") == {
         *("tracked files", "reached data", "no later restart", "healed", "no doubtful return", "all delivered"),

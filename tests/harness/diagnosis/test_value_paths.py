@@ -41,6 +41,7 @@ def cut_off_reader(run, **delivery):
     run.read(3100, "n3", OLD)
 
 
+@pytest.mark.slow
 def test_a_reader_that_was_cut_off(run):
     cut_off_reader(run, arrival=5200)
     assert run.lines() == snapshot(
@@ -77,6 +78,7 @@ def test_data_that_never_left_a_buffer_is_not_said_to_be_unsent(run):
     assert run.lines()[2] == snapshot("n2 never received 1000025: it was written during partition #1.")
 
 
+@pytest.mark.slow
 def test_a_reader_that_had_the_value(run):
     run.replicated_write(3000, NEW)
     run.fault("partition", 3050, 5000, "n3")
@@ -106,6 +108,7 @@ def test_a_read_of_a_newer_value_has_not_missed_the_older_one(run):
     assert (missed.write.value, missed.observer.result) == (NEW, NEW + 1)
 
 
+@pytest.mark.slow
 def test_replicas_that_restarted(run):
     run.replicated_write(3000, NEW)
     run.fault("kill", 3500, 4000, "n1", "n2", "n3")
@@ -130,6 +133,7 @@ def elect_n3_without_the_write(run):
     run.read(5000, "n3", OLD)
 
 
+@pytest.mark.slow
 def test_a_leader_without_a_write_that_a_majority_had(run):
     elect_n3_without_the_write(run)
     assert run.lines() == snapshot(
@@ -143,6 +147,7 @@ def test_a_leader_without_a_write_that_a_majority_had(run):
     )
 
 
+@pytest.mark.slow
 def test_an_expected_value_of_a_cas_is_no_copy_of_the_write(run):
     elect_n3_without_the_write(run)
     run.operation(4800, 6000, "n2", "cas", "k0.0", [NEW, 2_000_001], type="info")
@@ -158,6 +163,7 @@ def test_an_expected_value_of_a_cas_is_no_copy_of_the_write(run):
     )
 
 
+@pytest.mark.slow
 def test_an_older_value_that_arrived_later(run):
     run.replicated_write(3000, NEW)
     run.append(3500, "n2", "n3", OLD, path="/hint")
@@ -173,6 +179,7 @@ def test_an_older_value_that_arrived_later(run):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("attempts", [None, 2])
 def test_a_request_that_was_forwarded_twice(attempts):
     run = ScriptedCluster()
@@ -197,6 +204,7 @@ def test_a_request_that_was_forwarded_twice(attempts):
         )
 
 
+@pytest.mark.slow
 def test_a_forwarded_write_is_no_copy(run):
     run.write(2100, "n2", NEW)
     run.message(2102, "n2", "n1", {"key": "k0.0", "value": NEW}, "/forward", response={"stored": NEW})
@@ -214,6 +222,7 @@ def test_a_forwarded_write_is_no_copy(run):
     )
 
 
+@pytest.mark.slow
 def test_a_forwarded_read_shows_the_state_of_the_leader(run):
     run.replicated_write(3000, NEW)
     run.read(4000, "n3", OLD)
@@ -228,6 +237,7 @@ def test_a_forwarded_read_shows_the_state_of_the_leader(run):
     )
 
 
+@pytest.mark.slow
 def test_a_paused_replica_has_not_read_what_its_kernel_accepted(run):
     run.fault("pause", 2000, 4000, "n3")
     run.replicated_write(3000, NEW)
@@ -243,6 +253,7 @@ def test_a_paused_replica_has_not_read_what_its_kernel_accepted(run):
     )
 
 
+@pytest.mark.slow
 def test_a_snapshot_may_hide_the_value(run):
     cut_off_reader(run, is_lost=True)
     run.message(3050, "n2", "n3", scrambled({"k0.0": NEW, "padding": "x" * 200}), "/snapshot")
@@ -255,6 +266,7 @@ def test_a_snapshot_may_hide_the_value(run):
     )
 
 
+@pytest.mark.slow
 def test_a_client_that_follows_a_redirection(run):
     run.replicated_write(3000, NEW)
     run.operation(4000, 4010, "n3", "read", "k0.0", None, result=OLD)
@@ -262,6 +274,7 @@ def test_a_client_that_follows_a_redirection(run):
     assert run.lines()[-1].startswith("n1 returned 1000020")
 
 
+@pytest.mark.slow
 def test_an_element_of_a_set():
     run = ScriptedCluster()
     for event in run.events:
@@ -286,6 +299,7 @@ def in_binary(layout):
     return lambda body: b"\x07" + struct.pack(layout, body["entries"][0]["value"]) if "entries" in body else body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "encode",
     [
@@ -304,6 +318,7 @@ def test_values_are_found_in_other_encodings(encode):
     assert run.lines()[2] == "1000025 reached n2 at 3.002 s. n3 received 1000025 only at 5.200 s, after partition #1."
 
 
+@pytest.mark.slow
 def test_encrypted_traffic_gets_one_line():
     run = ScriptedCluster(scrambled)
     run.replicated_write(700, OLD)
@@ -316,6 +331,7 @@ def test_encrypted_traffic_gets_one_line():
     )
 
 
+@pytest.mark.slow
 def test_the_part_of_a_finding_was_dropped(run):
     cut_off_reader(run, arrival=5200)
     for at in range(6000, 6200):
@@ -328,6 +344,7 @@ def test_the_part_of_a_finding_was_dropped(run):
 SECRET = "violet-walrus"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [
@@ -392,6 +409,7 @@ def test_the_report_shows_the_path_as_text(run, tmp_path):
         assert text in page
 
 
+@pytest.mark.slow
 def test_the_log_lines_of_a_proof_concern_its_key(run):
     run.replicated_write(3000, NEW)
     run.read(3100, "n3", OLD)
@@ -437,6 +455,7 @@ def test_log_lines_have_names_and_exceptions_their_place(run):
     )
 
 
+@pytest.mark.slow
 def test_a_leader_that_resumes_has_not_taken_over(run):
     run.fault("pause", 1200, 3900, "n1")
     run.fault("partition", 1200, 5000, "n1")
@@ -453,6 +472,7 @@ def test_a_leader_that_resumes_has_not_taken_over(run):
     assert run.lines()[0] == snapshot("n1 answered from its own copy after it was paused")
 
 
+@pytest.mark.slow
 def test_a_logged_cas_is_no_older_write(run):
     run.replicated_write(3000, NEW)
     run.operation(3400, 3410, "n2", "cas", "k0.0", [OLD, 2_000_001], result=False)
@@ -461,6 +481,7 @@ def test_a_logged_cas_is_no_older_write(run):
     assert run.lines()[0] == "n3 had already received the write, but answered from an older state"
 
 
+@pytest.mark.slow
 def test_a_restart_is_not_blamed_if_the_value_survived_it(run):
     run.replicated_write(3000, NEW)
     run.fault("kill", 3500, 3600, "n3")
@@ -469,6 +490,7 @@ def test_a_restart_is_not_blamed_if_the_value_survived_it(run):
     assert run.lines()[0] == "n3 had the write, and went back to an older state"
 
 
+@pytest.mark.slow
 def test_a_request_to_the_wrong_replica_is_no_copy(run):
     run.write(2100, "n3", NEW)
     for at, target in ((2102, "n2"), (2104, "n1")):
@@ -479,6 +501,7 @@ def test_a_request_to_the_wrong_replica_is_no_copy(run):
     assert run.lines()[0] == "n1 acknowledged the write before any other replica had it"
 
 
+@pytest.mark.slow
 def test_a_write_that_arrives_during_the_read(run):
     run.write(3000, "n1", NEW)
     run.append(3002, "n1", "n2", NEW)
@@ -498,6 +521,7 @@ def test_a_value_without_a_tracer_gets_one_line(run):
     )
 
 
+@pytest.mark.slow
 def test_a_cas_that_was_rejected_because_of_its_own_first_attempt(run):
     run.operation(2000, 2300, "n2", "cas", "k0.0", [OLD, NEW], result=False)
     run.message(2001, "client", "n2", {"value": [OLD, NEW]}, "/cas/k0.0")
@@ -512,6 +536,7 @@ def test_a_cas_that_was_rejected_because_of_its_own_first_attempt(run):
     )
 
 
+@pytest.mark.slow
 def test_a_backlog_with_both_values():
     run = ScriptedCluster()
     run.fault("partition", 1500, 4000, "n3")
@@ -523,6 +548,7 @@ def test_a_backlog_with_both_values():
     assert run.lines()[0] == snapshot("n3 kept an older value when it caught up")
 
 
+@pytest.mark.slow
 def test_all_replicas_with_the_write_have_restarted(run):
     run.fault("partition", 2000, 4000, "n3")
     run.write(3000, "n1", NEW)
@@ -533,6 +559,7 @@ def test_all_replicas_with_the_write_have_restarted(run):
     assert run.lines()[0] == snapshot("n1 and n2 had received the write and restarted, and it never reached n3")
 
 
+@pytest.mark.slow
 def test_a_forwarded_operation_does_not_show_that_the_follower_had_applied_the_write(run):
     run.replicated_write(3000, NEW)
     run.read(3700, "n3", NEW)
@@ -541,6 +568,7 @@ def test_a_forwarded_operation_does_not_show_that_the_follower_had_applied_the_w
     assert run.lines()[0] == "n3 had already received the write, but answered from an older state"
 
 
+@pytest.mark.slow
 def test_a_deposed_leader_has_not_taken_over(run):
     run.leaders.append((2500, "n2"))
     run.deposed_until["n1"] = 4500
@@ -549,6 +577,7 @@ def test_a_deposed_leader_has_not_taken_over(run):
     assert run.lines()[0] == "n1 received the write as a former leader, and still lacked it"
 
 
+@pytest.mark.slow
 def test_the_expected_value_of_a_rejected_cas_is_no_copy_of_the_write(run):
     run.write(3000, "n1", NEW)
     run.append(3002, "n1", "n2", NEW)
@@ -566,6 +595,7 @@ def test_a_resent_cas_that_was_rejected_after_it_had_taken_effect(run):
     assert run.lines()[0] == "a client resent one request"
 
 
+@pytest.mark.slow
 def test_the_reader_is_not_blamed_if_it_may_have_forwarded_the_read_under_an_encoded_key(run):
     run.write(3000, "n1", NEW, key="k1.0")
     run.append(3002, "n1", "n2", NEW, key="6b312e30")

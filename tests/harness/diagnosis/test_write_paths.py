@@ -163,6 +163,7 @@ def test_the_state_of_a_relay_is_no_known_source():
     assert not MissedRun("n1", ["n2"], has_roles=False).path().is_source_known
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("resumed", "heard"), [(4900, ["n2", "n1"]), (4899, ["n1"])])
 def test_a_replica_that_has_just_resumed_reads_what_arrived_during_its_pause(resumed, heard):
     run = MissedRun()
@@ -190,18 +191,21 @@ def restarted():
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("at", "source", "expected"), [(2001, "n2", True), (2000, "n2", False), (3000, "n1", False)])
 def test_a_replica_that_sends_the_write_after_its_restart_has_kept_it(restarted, at, source, expected):
     restarted.copy(at, source, "n3")
     assert restarted.path().has_kept("n2") == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("at", "replica", "expected"), [(2001, "n2", True), (2000, "n2", False), (3000, "n1", False)])
 def test_a_replica_that_returns_the_write_after_its_restart_has_kept_it(restarted, at, replica, expected):
     restarted.shows(at, replica)
     assert restarted.path().has_kept("n2") == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("received_at", "expected"), [(2000, True), (2500, False), (3000, False), (3001, True)])
 def test_a_replica_that_got_the_write_again_need_not_have_kept_it(restarted, received_at, expected):
     restarted.copy(received_at, "n1", "n2")
@@ -209,12 +213,14 @@ def test_a_replica_that_got_the_write_again_need_not_have_kept_it(restarted, rec
     assert restarted.path().has_kept("n2") == expected
 
 
+@pytest.mark.slow
 def test_a_cas_from_the_value_does_not_show_that_its_replica_has_kept_it(restarted):
     restarted.operation(3000, 3010, "n2", "cas", KEY, [NEW, OTHER], result=True)
     restarted.send(3001, "n2", "n1", b"cas 1000025 2000001")
     assert not restarted.path().has_kept("n2")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replica", "back", "expected"), [("n2", 5010, False), ("n2", 5011, True), ("n1", 5000, True)])
 def test_only_the_last_restart_of_the_replica_before_the_read_counts(restarted, replica, back, expected):
     restarted.copy(3000, "n2", "n3")
@@ -230,6 +236,7 @@ def successor(run, **options):
     return takeover and takeover.replica
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("arrival", "expected"), [(5010, None), (5011, "n2")])
 def test_a_new_leader_counts_if_it_lacked_the_write_until_the_end_of_the_read(arrival, expected):
     run = MissedRun()
@@ -246,6 +253,7 @@ def test_a_new_leader_must_certainly_have_lacked_the_write_when_it_took_over(sna
     assert successor(run, is_plain=False) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("leader", "since", "expected"), [("n3", 5500, "n3"), ("n2", 5500, None), ("n3", 6000, None)])
 def test_a_leader_that_is_noticed_just_after_the_read_counts_only_if_it_has_served_it(leader, since, expected):
     run = MissedRun()
@@ -261,6 +269,7 @@ def test_a_leader_that_the_write_has_survived_does_not_count(shown_at, expected)
     assert successor(run) == expected
 
 
+@pytest.mark.slow
 def test_the_leader_of_another_part_does_not_count():
     run = MissedRun()
     run.leaders.append((3000, "n2"))

@@ -66,6 +66,7 @@ def checked(
     return Assertions().check(history, CheckOptions(assertions=["paid"]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run", "output", "verdict"),
     [
@@ -143,7 +144,7 @@ def test_only_a_command_that_ran_can_prove_anything(tmp_path, shell, run, output
     assert checked(Shell(tmp_path), run, output).verdict == verdict
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "script",
     [
@@ -173,6 +174,7 @@ def test_a_failure_inside_a_pipeline_proves_nothing(tmp_path, shell, script):
             assert (output, bool(problem)) == (("0", False) if verdict == "valid" else ("", True))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run", "output"),
     [
@@ -215,6 +217,7 @@ After 0 s of attempts, its command in n1 exited with code 1 (3 are unpaid).\
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("outputs", "verdict"),
     first_is_fast(
@@ -236,6 +239,7 @@ def test_an_output_that_is_still_changing_accuses_nobody(tmp_path, monkeypatch, 
     assert (result.verdict, "`recovery_seconds`" in result.sentence) == (verdict, verdict == "unknown")
 
 
+@pytest.mark.slow
 def test_a_violation_shows_the_output_on_one_line(tmp_path):
     (finding,) = checked(Shell(tmp_path), "echo 17; echo 18").findings
     assert finding.sentence == snapshot("""\
@@ -253,6 +257,7 @@ def test_an_error_is_quoted(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_an_assertion_is_repeated_until_it_holds(tmp_path):
     script = "echo >> attempts; test $(wc -l < attempts) -gt 1; wc -l < attempts"
     assert checked(Shell(tmp_path), script, "3", seconds=600).verdict == "valid"
@@ -294,11 +299,13 @@ def load(directory: Path, assertion: dict, start: dict | None = None, **campaign
     return case
 
 
+@pytest.mark.slow
 def test_a_case_names_its_assertions(tmp_path):
     assert load(tmp_path, {"run": "true", "output": 0}).checks.assertions == ["paid"]
     assert load(tmp_path, {"run": "true", "output": 0}, checks={"assertions": []}).checks.assertions == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "keys", "message"),
     [
@@ -326,6 +333,7 @@ def load_with_services(directory: Path, service: str):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "place"), [("n2", "n2"), ("api", "n1"), ("db", "db"), ("primary", "service-primary")]
 )
@@ -335,6 +343,7 @@ def test_an_assertion_runs_in_the_container_of_its_service(tmp_path, service, pl
     assert place_of(system.assertions["paid"], case.replica_names, system.services(case.replicas)) == place
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "message"), [("dbb", snapshot("unknown service 'dbb'")), ("debug", snapshot("debug is not started"))]
 )
@@ -344,6 +353,7 @@ def test_a_service_that_will_not_run_is_rejected(tmp_path, service, message):
     assert message in str(error.value)
 
 
+@pytest.mark.slow
 def test_without_retry_the_first_failure_decides_but_an_error_is_repeated(tmp_path):
     history = Events()
     assertion = Assertion(

@@ -58,6 +58,7 @@ def history_of(result):
     return list(SavedHistory(result.directory / "history.jsonl"))
 
 
+@pytest.mark.long
 def test_overlapping_faults_leave_no_cell_open(tmp_path):
     results = run_all(tmp_path, "raft", replicas=3, faults={"everything": FAULTS})
     assert "deletes are kept" in results[0].guarantees.names
@@ -105,11 +106,13 @@ LATER_RESTART = {
 }
 
 
+@pytest.mark.long
 def test_a_stale_replica_is_found_before_a_restart_repairs_it(tmp_path):
     (result,) = run_all(tmp_path, CatchesUpOnlyAtRestart, **LATER_RESTART)
     assert (result.verdict, result.anomalies[0]) == ("violation", "stale read")
 
 
+@pytest.mark.long
 def test_a_replica_that_lags_until_its_restart_has_not_recovered(tmp_path):
     (result,) = run_all(tmp_path, CatchesUpOnlyAtRestart, **LATER_RESTART, **EVENTUAL)
     assert result.verdict == "valid"
@@ -143,6 +146,7 @@ class ForgetsTheLastSecond(Correct):
         super().recover([record for record in records if record["time"] < records[-1]["time"] - 1])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("store", "verdict"), [(ForgetsEverything, "violation"), (ForgetsTheLastSecond, "valid")])
 def test_an_entry_of_accept_does_not_cover_all_writes_before_the_first_fault(tmp_path, store, verdict):
     (result,) = run_all(

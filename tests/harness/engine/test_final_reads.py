@@ -165,6 +165,7 @@ class Run:
         return {event["key"] for event in self.final if event["type"] == "ok" and event["replica"] == replica}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", first_is_fast([Proxies, HangingProxies]))
 def test_a_replica_that_comes_back_late_is_waited_for_and_read(tmp_path, system):
     run = Run(spec_for(tmp_path, system, replicas=3, victim="n3"))
@@ -183,36 +184,41 @@ def test_a_replica_that_never_comes_back_is_named(tmp_path, system):
     assert snapshot("n3 served no operation after healing") in wording(run.results["liveness"].sentence)
 
 
+@pytest.mark.slow
 def test_a_replica_that_never_served_is_named_but_not_waited_for(tmp_path):
     run = Run(spec_for(tmp_path, ThirdNeverServes, replicas=3, victim="n2", options="{seconds: 0.01}"))
     assert run.silent == ["n3"]
     assert run.seconds < 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", first_is_fast([Standbys, StandbysWithoutSessions]))
 def test_a_replica_that_has_become_a_standby_is_not_waited_for(tmp_path, system):
     assert Run(spec_for(tmp_path, system, replicas=3, victim="n3")).seconds < 5
 
 
+@pytest.mark.slow
 def test_a_former_leader_that_names_the_leader_is_neither_waited_for_nor_named(tmp_path):
     run = Run(spec_for(tmp_path, "raft", replicas=3, victim="leader"))
     assert (run.silent, run.results["linearizable"].verdict) == ([], "valid")
     assert run.seconds < 5
 
 
+@pytest.mark.slow
 def test_a_write_that_appears_late_is_not_lost(tmp_path):
     result = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}")).results["linearizable"]
     assert (result.verdict, result.gone) == ("violation", "")
     assert {finding.anomaly for finding in result.findings} == {"stale read"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_write_that_stays_missing_is_lost(tmp_path):
     run = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}"))
     assert "were lost" in run.results["linearizable"].gone
     assert run.seconds >= RECOVERY_SECONDS
 
 
+@pytest.mark.slow
 def test_the_wait_ends_when_all_replicas_report_the_same_state(tmp_path):
     run = Run(spec_for(tmp_path, ForgetsOnRestart))
     assert "were lost" in run.results["linearizable"].gone
@@ -230,7 +236,7 @@ def test_transactions_that_appear_late_are_stale_reads_which_are_listed_as_allow
     assert REPEATING in harness_events(run.events, run.begin)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
 def test_transactions_that_stay_missing_are_lost_though_they_are_serializable(tmp_path, workload):
     checks = "checks: {options: {isolation: {level: serializable}}}"
@@ -242,7 +248,7 @@ def test_transactions_that_stay_missing_are_lost_though_they_are_serializable(tm
     assert run.seconds >= RECOVERY_SECONDS
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("workload", "checker"), [("list-append", "isolation"), ("causal", "convergent")])
 def test_a_run_that_ends_while_writes_are_missing_is_not_valid(tmp_path, workload, checker):
     spec = spec_for(tmp_path, LoadsItsDataLate, workload, options="{seconds: 1000}")
@@ -252,7 +258,7 @@ def test_a_run_that_ends_while_writes_are_missing_is_not_valid(tmp_path, workloa
     assert Run(spec, cut).results[checker].verdict != "valid"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_that_ends_while_writes_are_missing_reports_none_as_lost(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}")
     whole = Run(spec)
@@ -260,7 +266,7 @@ def test_a_run_that_ends_while_writes_are_missing_reports_none_as_lost(tmp_path)
     assert Run(spec, cut).results["linearizable"].gone == ""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", ["read-uncommitted", "serializable", "isolation"])
 def test_a_stored_run_that_lost_a_write_is_a_violation_whichever_level_is_named(tmp_path, model):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
@@ -271,7 +277,7 @@ def test_a_stored_run_that_lost_a_write_is_a_violation_whichever_level_is_named(
     assert snapshot("found the write on no replica") in wording(result.findings[0].sentence)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("workload", "checker"), [("list-append", "isolation"), ("causal", "convergent")])
 @pytest.mark.parametrize(("error", "is_lost"), [("IndexError (mistake in client.py:9)", False), ("TimeoutError", True)])
 def test_a_write_is_not_lost_if_the_client_fails_to_read_another_replica(tmp_path, workload, checker, error, is_lost):
@@ -286,6 +292,7 @@ def test_a_write_is_not_lost_if_the_client_fails_to_read_another_replica(tmp_pat
     assert result.verdict != "valid"
 
 
+@pytest.mark.slow
 def test_an_operation_on_which_the_client_crashes_is_not_waited_for(tmp_path):
     assert Run(spec_for(tmp_path, ClientCrashesOnMissingKeys, options="{seconds: 0.01}")).seconds < RECOVERY_SECONDS - 1
 
@@ -301,19 +308,21 @@ def test_a_write_is_missing_if_the_register_holds_the_value_that_it_replaced():
     assert find_missing_writes(history + transaction(2, "ok", ["r", "x", 2])) == []
 
 
+@pytest.mark.slow
 def test_without_a_leader_no_error_makes_a_replica_a_standby(tmp_path):
     run = Run(spec_for(tmp_path, ThirdIsAlwaysStarting, replicas=3, victim="n2"))
     assert run.silent == ["n3"]
     assert run.keys_read_on("n2")
 
 
+@pytest.mark.slow
 def test_waiting_for_one_replica_is_no_outage(tmp_path):
     run = Run(spec_for(tmp_path, HangingProxies, replicas=3, victim="n3", options="{seconds: 1000}"))
     _, end = run.results["availability"].statistics["longest_unavailable_window"]
     assert end <= round(run.events[run.begin]["time"] / 1e9, 3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("workload", ["register", "list-append"])
 @pytest.mark.parametrize("is_verified", [True, False])
 def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, monkeypatch, workload, is_verified):
@@ -327,7 +336,7 @@ def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, monkeypatch,
     assert "cannot read" in result.sentence
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_write_that_only_a_replica_had_which_then_stopped_responding_may_be_lost(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     whole = Run(spec)
@@ -343,7 +352,7 @@ def test_a_write_that_only_a_replica_had_which_then_stopped_responding_may_be_lo
     assert snapshot("n2 had the write and then stopped responding") in wording(result.sentence)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     events = Run(spec).events
@@ -353,6 +362,7 @@ def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_all_keys_of_transactions_are_read_or_the_data_was_not_seen_again(tmp_path):
     def is_met(final_keys):
         spec = spec_for(tmp_path, Correct, f"{{rw-register: {{final_keys: {final_keys}, writes_per_key: 1}}}}")
@@ -362,26 +372,27 @@ def test_all_keys_of_transactions_are_read_or_the_data_was_not_seen_again(tmp_pa
     assert not is_met(1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_allowed_anomalies_have_readable_times(tmp_path):
     (finding, *_) = Run(spec_for(tmp_path, LoadsItsDataLate, "list-append")).results["isolation"].allowed
     assert all(operation["place"].isprintable() for operation in finding.operations)
 
 
+@pytest.mark.slow
 def test_keys_that_are_not_read_prove_nothing(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "{list-append: {final_keys: 0}}", options="{seconds: 1000}")
     result, *_ = run_checkers(make_checkers(spec)[:1], simulate(spec).events, check_options(spec))
     assert (result.checker, result.verdict) == ("isolation", "valid")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_earlier_keys_are_read_too(tmp_path):
     workload = "{list-append: {final_keys: 10, writes_per_key: 1}}"
     spec = spec_for(tmp_path, ForgetsOnRestart, workload).model_copy(update={"duration_seconds": 8.0})
     assert Run(spec).results["isolation"].findings[0].anomaly == "lost write"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
 def test_lagging_replicas_stay_valid(tmp_path, workload):
     options = "{spread: pull, ttl_seconds: 3}"
@@ -390,6 +401,7 @@ def test_lagging_replicas_stay_valid(tmp_path, workload):
     assert run.results["isolation"].allowed
 
 
+@pytest.mark.slow
 def test_a_run_without_patient_final_reads_reads_each_key_once(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append").model_copy(update={"patient_final_reads": False})
     assert "patient_final_reads" not in spec.as_yaml()
@@ -398,7 +410,7 @@ def test_a_run_without_patient_final_reads_reads_each_key_once(tmp_path):
     assert run.results["isolation"].verdict == "unknown", "the writes may be lost or late"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_lost_write_can_be_shrunk(tmp_path):
     spec = spec_for(tmp_path, ForgetsOnRestart, "list-append")
     shrunk = shrink(spec, FindingKind("isolation", "lost write"), max_attempts=100)

@@ -82,6 +82,7 @@ def test_healing_one_fault_leaves_the_others_in_effect(cluster: LiveCluster, fak
     assert fake.is_healthy()
 
 
+@pytest.mark.slow
 def test_a_fault_without_effect_is_undone(cluster: LiveCluster, fake: FakeCluster) -> None:
     fake.network.ignored_modes.add(Mode.DROP)
     with pytest.raises(FaultFailed, match="the fault partition had no effect: 0 of 4 cut links"):
@@ -120,6 +121,7 @@ def test_a_member_that_could_not_return_joins_when_the_last_fault_is_healed(
     assert fake.members() == fake.replicas
 
 
+@pytest.mark.slow
 def test_a_wiped_member_that_could_not_leave_joins_again_when_the_last_fault_is_healed(
     cluster: LiveCluster, fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -138,6 +140,7 @@ def test_a_wiped_member_that_could_not_leave_joins_again_when_the_last_fault_is_
     assert fake.actions[-3:] == ["restart n2", "leave n3", "join n3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "delay"),
     [

@@ -75,6 +75,7 @@ class Run:
         return [thread.name for thread in threading.enumerate() if thread.name in planned]
 
 
+@pytest.mark.slow
 def test_the_life_of_an_injection_is_in_the_history(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "partition", for_seconds=0.01, shape="isolate", target="leader"), replicas=3)
     run.nemesis.start()
@@ -108,6 +109,7 @@ def test_the_life_of_an_injection_is_in_the_history(tmp_path: Path) -> None:
     assert times[0] < applied < times[1] <= times[2] < healed_at < times[3]
 
 
+@pytest.mark.slow
 def test_active_faults_are_listed_and_healed_at_the_end(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "kill", target="n2"), at(0.01, "partition", shape="halves"), at(LONG / 2, "pause"))
     run.nemesis.start()
@@ -123,6 +125,7 @@ def test_active_faults_are_listed_and_healed_at_the_end(tmp_path: Path) -> None:
     }, "faults that were not injected are not in the history"
 
 
+@pytest.mark.slow
 def test_stopping_twice_or_before_the_start_is_harmless(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "kill"))
     assert run.nemesis.stop_and_heal(LIMIT_SECONDS) == []
@@ -133,6 +136,7 @@ def test_stopping_twice_or_before_the_start_is_harmless(tmp_path: Path) -> None:
     assert run.cluster.is_healthy(), "nothing is injected after the end"
 
 
+@pytest.mark.slow
 def test_a_fault_without_effect_is_info(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "reset"))
     run.cluster.network.ignored_modes.add(Mode.RESET)
@@ -141,6 +145,7 @@ def test_a_fault_without_effect_is_info(tmp_path: Path) -> None:
     assert run.stop() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [38, 0])
 def test_the_packets_that_a_fault_has_hit_are_its_evidence(tmp_path: Path, lost: int) -> None:
     run = Run(tmp_path, at(0, "partition", shape="isolate", target="n1"), replicas=3)
@@ -156,6 +161,7 @@ def test_the_packets_that_a_fault_has_hit_are_its_evidence(tmp_path: Path, lost:
     assert injection.detail == f"{what}; 4 of 4 cut links let no ping through; 2 of 2 other links still work"
 
 
+@pytest.mark.slow
 def test_a_failed_injection_is_recorded_and_healed(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "partition"))
     run.cluster.network.broken = True
@@ -169,6 +175,7 @@ def test_a_failed_injection_is_recorded_and_healed(tmp_path: Path) -> None:
     assert run.kinds()[-2:] == [("invoke", "heal", 1), ("info", "heal", 1)]
 
 
+@pytest.mark.slow
 def test_an_exception_in_a_fault_is_recorded_with_its_type(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "kill"))
 
@@ -181,6 +188,7 @@ def test_an_exception_in_a_fault_is_recorded_with_its_type(tmp_path: Path) -> No
     assert run.stop() == []
 
 
+@pytest.mark.slow
 def test_a_failed_measurement_is_no_evidence(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "partition"))
 
@@ -195,6 +203,7 @@ def test_a_failed_measurement_is_no_evidence(tmp_path: Path) -> None:
     assert run.cluster.is_healthy()
 
 
+@pytest.mark.slow
 def test_a_slow_measurement_delays_no_other_fault(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "partition"), at(0.01, "pause"))
     go_on = threading.Event()
@@ -207,6 +216,7 @@ def test_a_slow_measurement_delays_no_other_fault(tmp_path: Path) -> None:
     assert run.cluster.is_healthy()
 
 
+@pytest.mark.slow
 def test_an_injection_lasts_at_least_as_long_as_its_measurement(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "partition", for_seconds=0.01, shape="halves"))
     reached, go_on = threading.Event(), threading.Event()
@@ -225,6 +235,7 @@ def test_an_injection_lasts_at_least_as_long_as_its_measurement(tmp_path: Path) 
     assert run.stop() == []
 
 
+@pytest.mark.slow
 def test_a_measurement_is_repeated_until_no_other_fault_prevents_it(tmp_path: Path) -> None:
     cut = at(0.01, "partition", shape="halves")
     run = Run(tmp_path, at(0, "pause", for_seconds=0.3, target="n1"), cut, replicas=2)
@@ -234,6 +245,7 @@ def test_a_measurement_is_repeated_until_no_other_fault_prevents_it(tmp_path: Pa
     assert run.stop() == []
 
 
+@pytest.mark.slow
 def test_a_healing_is_verified_once_all_other_faults_are_healed(tmp_path: Path) -> None:
     run = Run(
         tmp_path, at(0, "reset", for_seconds=0.3, target="all"), at(0.01, "partition", shape="isolate", target="all")
@@ -244,6 +256,7 @@ def test_a_healing_is_verified_once_all_other_faults_are_healed(tmp_path: Path) 
     assert {kind for kind in run.kinds() if kind[1] == "heal"} >= {("ok", "heal", 1), ("ok", "heal", 2)}
 
 
+@pytest.mark.slow
 def test_a_failed_healing_is_recorded_and_repeated_at_the_end(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "kill", for_seconds=0.01, target="n2"))
     run.cluster.silent.add("n2")
@@ -256,6 +269,7 @@ def test_a_failed_healing_is_recorded_and_repeated_at_the_end(tmp_path: Path) ->
     assert run.cluster.is_healthy()
 
 
+@pytest.mark.slow
 def test_a_healing_that_hangs_is_cleared_by_force(tmp_path: Path) -> None:
     run = Run(tmp_path, at(0, "partition"))
     reached, go_on = threading.Event(), threading.Event()
@@ -275,6 +289,7 @@ def test_a_healing_that_hangs_is_cleared_by_force(tmp_path: Path) -> None:
     assert run.cluster.is_healthy()
 
 
+@pytest.mark.slow
 def test_an_interrupted_stop_can_be_finished_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(tmp_path, at(0, "kill", target="n1"), at(0, "partition"))
     run.nemesis.start()
@@ -295,7 +310,7 @@ def test_an_interrupted_stop_can_be_finished_later(tmp_path: Path, monkeypatch: 
     assert run.cluster.is_healthy()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_storm_of_overlapping_faults_leaves_a_whole_cluster(tmp_path: Path) -> None:
     choices = [
         FaultChoice(fault="partition", options={"shape": shape}, for_seconds=0.15)
@@ -347,6 +362,7 @@ def test_check_returns_all_problems_and_touches_nothing(tmp_path: Path) -> None:
     assert Run(tmp_path, at(0, "kill")).nemesis.check() == []
 
 
+@pytest.mark.slow
 def test_injections_beyond_the_limit_fail(tmp_path: Path) -> None:
     run = Run(tmp_path, *[at(0, "kill", target="n1") for _ in range(MAX_ACTIVE_FAULTS + 2)])
     run.nemesis.start()

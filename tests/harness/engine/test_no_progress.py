@@ -29,6 +29,8 @@ from tests.support.proxy import ProxyProcess
 from tests.support.snapshots import matches, wording
 from tests.support.specs import spec_of
 
+pytestmark = pytest.mark.slow
+
 CLIENT_SECONDS = 1.0  # a machine that is busy with other tests delays threads by some 100 ms
 
 
@@ -61,7 +63,7 @@ def verdict_of_stored_run(directory: Path) -> str:
     return liveness.verdict
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) -> None:
     results = run_that_hangs(tmp_path, lambda cluster: None)
     assert results["verdict"] == "violation"
@@ -76,7 +78,7 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
     assert verdict_of_stored_run(tmp_path) == "violation"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("silent", "verdict"), [(["n1"], "unknown"), (["n1", "n2", "n3"], "violation")])
 def test_clients_may_have_missed_a_leader_that_did_not_report_its_role(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: list[str], verdict: str
@@ -87,7 +89,7 @@ def test_clients_may_have_missed_a_leader_that_did_not_report_its_role(
     assert ("the leader, which may be n1, but its role is unknown" in results["reason"]) == (verdict == "unknown")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stall_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(tmp_path: Path) -> None:
     def slow_down(cluster: FakeClusterWithService) -> None:
         cluster.hooks["ping"] = lambda link: time.sleep(CLIENT_SECONDS + 0.1)
@@ -104,7 +106,7 @@ def test_a_stall_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(tmp_pa
     assert verdict_of_stored_run(tmp_path) == "unknown"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stall_behind_a_link_that_lets_nothing_through_is_unknown(tmp_path: Path) -> None:
     def reject_requests(cluster: FakeClusterWithService) -> None:
         cluster.network.actual[Link(CLIENT, "n2")] = Condition(Mode.REFUSE)
@@ -124,7 +126,7 @@ class NeverReady(FakeClusterWithService):
             time.sleep(1.0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -137,7 +139,7 @@ def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
     assert snapshot("No operation succeeded within 1.5 s after everything was healed") in wording(results["reason"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_proxies_respond_for_replicas_that_hang() -> None:
     """Behind proxies, replicas respond to the usual pings."""
     link = Link(CLIENT, "n1")

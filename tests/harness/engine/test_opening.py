@@ -17,6 +17,8 @@ from rashomon.harness.workloads import make_workload
 from rashomon.node.protocol import Outcome
 from tests.support.specs import spec_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("status", "has_formed"), [(503, True), (405, False)])
 def test_the_faults_wait_for_an_election_but_not_for_a_wrong_request(tmp_path, status, has_formed):

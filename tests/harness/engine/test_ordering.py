@@ -43,6 +43,7 @@ def stage() -> Stage:
     return Stage()
 
 
+@pytest.mark.slow
 def test_the_first_event_happens_at_its_time(stage: Stage) -> None:
     order = stage.order(("invoke", 1, 0.5))
     assert order.seconds_left("invoke", 1) == pytest.approx(0.5)
@@ -173,6 +174,7 @@ def test_replicas_are_queried_for_the_leader_only_when_needed(stage: Stage) -> N
     assert stage.looks == 1
 
 
+@pytest.mark.slow
 def test_waiting_ends_when_the_event_may_happen_or_when_stopped(stage: Stage) -> None:
     order = stage.order(("invoke", 1, 0.5))
     waiting = order.wait_for("invoke", 1)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from rashomon.common.crash_points import PassedPoint
 from rashomon.harness.engine.point_triggers import PointOrder
 
@@ -37,15 +39,18 @@ def test_each_point_is_tried_before_any_is_repeated():
     assert sorted(crashes(8)) == sorted(LOG + SNAPSHOT + RECOVERY)
 
 
+@pytest.mark.slow
 def test_a_frequent_sync_gets_three_power_losses_in_each_round():
     assert sorted(crashes(10, loses_power=True)) == sorted(LOG + SNAPSHOT + RECOVERY + ["sync log"] * 2)
 
 
+@pytest.mark.slow
 def test_minor_points_come_after_the_others():
     minor = ["truncate log", "rename new"]
     assert set(list(dict.fromkeys(crashes(12, minor=minor)))[6:]) == set(minor)
 
 
+@pytest.mark.slow
 def test_rare_points_get_about_as_many_tries_as_frequent_points():
     tries = Counter(crashes(160))
     assert min(tries[point] for point in LOG + SNAPSHOT + RECOVERY) >= 18

@@ -157,6 +157,7 @@ def run(directory, system, **keys):
     return run_quietly(spec_for(directory, system, **keys), directory / "results", threading.Event())[0]
 
 
+@pytest.mark.long
 def test_a_key_that_no_replica_can_read_is_a_violation(tmp_path):
     result = run(tmp_path, Restarted)
     assert (result.verdict, result.unmet, result.anomalies) == ("violation", DATA_SEEN_AGAIN, ["unreadable key"])
@@ -169,6 +170,7 @@ def test_a_key_that_becomes_readable_in_time_is_no_violation(tmp_path):
     assert run(tmp_path, ReadableLater).verdict == "valid"
 
 
+@pytest.mark.long
 def test_a_read_that_fails_in_the_client_is_not_blamed_on_the_system(tmp_path):
     result = run(tmp_path, ClientFailsOnOldKeys)
     assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
@@ -178,12 +180,12 @@ class SlowOnOldKeys(Restarted):
     error = "no answer within 2 s"
 
 
-@pytest.mark.smoke
 def test_a_read_that_times_out_may_only_be_slow(tmp_path):
     result = run(tmp_path, SlowOnOldKeys)
     assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
 
 
+@pytest.mark.long
 def test_refusing_after_a_wipe_is_no_violation(tmp_path):
     faults = {
         "both": [{"wipe": {"at_seconds": [0], "for_seconds": 0.2}}, {"kill": {"at_seconds": [2], "for_seconds": 0.2}}]
@@ -193,6 +195,7 @@ def test_refusing_after_a_wipe_is_no_violation(tmp_path):
     assert snapshot("a fault destroyed data") in result.reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("store", [StaysReadOnly, LosesCas])
 def test_a_function_that_never_works_again_is_unknown(tmp_path, store):
     result = run(tmp_path, store)
@@ -215,6 +218,7 @@ def test_a_rare_function_that_failed_is_tried_again_without_waiting_for_its_turn
     assert run(tmp_path, RejectsCasForAWhile, workloads=workload).verdict == "valid"
 
 
+@pytest.mark.long
 def test_a_store_that_accepts_only_one_change_per_key_does_not_work_again(tmp_path):
     assert (
         run(tmp_path, AcceptsOneChangePerKey, workloads={"register": {"cas": 0, "odd_values": 0}}).unmet == WORKS_AGAIN
@@ -228,12 +232,14 @@ def test_consumers_of_a_log_must_get_new_messages(tmp_path, store):
     assert snapshot("no poll of a new message succeeded") in result.reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("level", ["strict-serializable", "read-committed"])
 def test_maelstrom_transactions_get_final_reads_at_every_level(tmp_path, level):
     result = run(tmp_path, RefusesOldLists, workloads={"txn-list-append": {"consistency_models": [level]}})
     assert result.verdict != "valid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("store", "error"), [(SecondRefusesOldKeys, "status 500"), (SecondRefusesNewKeys, "status 404")]
 )
@@ -244,11 +250,13 @@ def test_a_replica_that_refuses_only_some_keys_has_not_caught_up(tmp_path, store
     assert error in result.reason
 
 
+@pytest.mark.long
 def test_runs_can_switch_conditions_off(tmp_path):
     assert run(tmp_path, StaysReadOnly, minimum_operations=0).verdict == "valid"
     assert run(tmp_path, Restarted, workloads={"register": {"final_reads_per_key": 0}}).verdict == "valid"
 
 
+@pytest.mark.long
 def test_the_oldest_keys_are_read_too(tmp_path):
     workload = {"register": {"final_keys": 2, "operations_per_key": 1, "processes_per_key": 1}}
     assert run(tmp_path, ForgetsTheFirstKey, workloads=workload, checks={"checkers": ["linearizable"]}).anomalies == [
@@ -256,6 +264,7 @@ def test_the_oldest_keys_are_read_too(tmp_path):
     ]
 
 
+@pytest.mark.long
 def test_a_sample_of_the_keys_is_not_enough(tmp_path):
     workload = {"register": {"final_keys": 1, "operations_per_key": 1, "processes_per_key": 1, "read": 0}}
     result = run(tmp_path, Correct.__module__ + ":Correct", workloads=workload)
@@ -263,6 +272,7 @@ def test_a_sample_of_the_keys_is_not_enough(tmp_path):
     assert "`final_keys`" in result.reason
 
 
+@pytest.mark.long
 def test_all_keys_are_read_even_if_that_outlasts_the_recovery_timeout(tmp_path):
     workload = {"register": {"final_keys": 10, "operations_per_key": 1, "processes_per_key": 1, "read": 0}}
     result = run(tmp_path, Correct, workloads=workload, faults="none", recovery_seconds=0.06)
@@ -279,6 +289,7 @@ WEAK = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keys", WEAK, ids=lambda keys: keys["workloads"])
 def test_replicas_must_catch_up_unless_the_system_says_otherwise(tmp_path, keys):
     result = run(tmp_path, NeverReplicates, replicas=3, faults="none", **keys)
@@ -286,6 +297,7 @@ def test_replicas_must_catch_up_unless_the_system_says_otherwise(tmp_path, keys)
     assert run(tmp_path, NeverConverges, replicas=3, faults="none", **keys).verdict == "valid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("ttl_seconds", "verdict"), [(5, "valid"), (100, "unknown")])
 def test_a_cache_gets_its_time_to_live(tmp_path, ttl_seconds, verdict):
     system = {"read-only-replicas": {"spread": "pull", "ttl_seconds": ttl_seconds, "balancer": "none"}}

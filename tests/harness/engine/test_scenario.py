@@ -46,6 +46,7 @@ def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[
     return load_campaign(file, overrides)
 
 
+@pytest.mark.slow
 def test_a_case_with_a_scenario_has_its_own_name_faults_and_checkers(tmp_path: Path) -> None:
     randomized, spec = load(tmp_path, SCENARIO)
     assert randomized.scenario is None and randomized.nemesis.streams and randomized.minimum_operations == 30
@@ -57,12 +58,14 @@ def test_a_case_with_a_scenario_has_its_own_name_faults_and_checkers(tmp_path: P
     assert read_spec(tmp_path) == spec
 
 
+@pytest.mark.slow
 def test_the_command_line_does_not_change_times_and_replicas_of_a_scenario(tmp_path: Path) -> None:
     randomized, spec = load(tmp_path, SCENARIO, Overrides(duration_seconds=1.0, replicas=5, seed=7))
     assert (randomized.duration_seconds, randomized.replicas, randomized.seed) == (1.0, 5, 7)
     assert (spec.duration_seconds, spec.replicas, spec.seed) == (5.0, 3, 7)
 
 
+@pytest.mark.slow
 def test_only_the_functions_that_a_scenario_calls_must_be_offered(tmp_path: Path) -> None:
     text = SCENARIO.replace("systems: multi-paxos", "systems: quorum").replace("- faults: kill", "")
     (spec,) = load(tmp_path, text)  # quorum has no compare-and-set, of which the default workload has some
@@ -73,6 +76,7 @@ def test_only_the_functions_that_a_scenario_calls_must_be_offered(tmp_path: Path
         load(tmp_path, text.replace("f: read, key: x,", "f: cas, key: x, value: [1, 2],"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after", "sentence"),
     [

@@ -36,6 +36,7 @@ def test_a_backlog_that_may_outlast_the_longest_wait_proves_no_stall():
     assert "may need 400 s more" in doubt_after(500, write_seconds=0.8, drained_after_seconds=400)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timeouts", [50, 5000])
 def test_a_fast_system_that_never_responds_again_has_stalled(timeouts):
     assert doubt_after(timeouts, write_seconds=0.005, drained_after_seconds=float("inf")) is None

@@ -675,7 +675,7 @@ class ReadsLocally(Raft):
         self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["leased-primary", f"{__name__}:LeaseStartsAtResponse", f"{__name__}:ReadsLocally"])
 def test_a_lease_that_is_too_long_is_detected_without_any_fault(name: str) -> None:
     expected = (
@@ -686,7 +686,7 @@ def test_a_lease_that_is_too_long_is_detected_without_any_fault(name: str) -> No
     assert violated_in_simulation(name, 3, {}, cas=1, delay_ms=20) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["causal", f"{__name__}:ForgetsAKey"])
 def test_a_compacted_journal_restores_the_state_of_the_replica(name: str) -> None:
     violated = violated_in_simulation(name, replicas=2, options={"compact_every": 5}, cas=0)

@@ -54,7 +54,7 @@ def broken_invariants(**changes: Any) -> dict[str, str]:
     return {event.get("invariant", ""): event["value"] for event in events if event["f"] in ("broken", "invariants")}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_client_table_bug_is_detected_even_if_all_replicas_share_it(monkeypatch: pytest.MonkeyPatch) -> None:
     def covers(self: ClientTable, client: str, sequence: int) -> bool:
         return client in self and sequence < self[client][0]  # the last request is executed once more
@@ -96,6 +96,7 @@ def test_a_state_machine_bug_is_detected_by_its_model(protocol: str) -> None:
     assert snapshot("for add") in wording(broken["the state machine does what its model says"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["raft", "multi-paxos"])
 def test_a_snapshot_is_checked_even_if_no_replica_needs_it(protocol: str) -> None:
     system = {"name": protocol, "options": {"snapshot_every": 5}}

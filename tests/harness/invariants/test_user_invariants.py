@@ -56,10 +56,12 @@ class NoReplies(Invariants):
         self.violated("nobody replies", f"{replica} replies", replica)
 
 
+@pytest.mark.slow
 def test_invariants_that_hold_report_nothing() -> None:
     assert simulate_with(OneVote).invariant_violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("declared", first_is_fast([NoReplies, f"{__name__}:NoReplies"]), ids=["class", "path"])
 def test_a_violation_is_reported_once(declared: object) -> None:
     (violation,) = simulate_with(declared).invariant_violations
@@ -75,6 +77,7 @@ def test_the_declarations_of_built_in_protocols_are_valid(name: str) -> None:
     assert issubclass(invariants_of(PROTOCOLS[name]), Invariants)
 
 
+@pytest.mark.slow
 def test_invariants_cannot_change_the_run() -> None:
     class Destructive(Invariants):
         received_messages = frozenset({"appended"})
@@ -130,6 +133,7 @@ class Yields(Invariants):
         yield "a violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("declared", "explanation"),
     [
@@ -154,6 +158,7 @@ def test_invariants_under_a_similar_attribute_are_not_ignored() -> None:
         invariants_of(type("Mine", (UserRaft,), {"invariants": OneVote}))
 
 
+@pytest.mark.slow
 def test_shrinking_does_not_treat_a_bug_in_the_invariants_as_a_run_without_findings(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -229,7 +234,7 @@ def test_the_example_accepts_the_fixed_protocol(example: Path) -> None:
     rashomon("explore copies.yaml --runs 10 --jobs 1", example, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_restart_by_the_liveness_test_is_explained(example: Path) -> None:
     edit(example / "copies.yaml", "faults: partition", "faults: none")
     edit(example / "copies.yaml", "checked:CheckedCopies", "copies:Copies\nseeds: [1]")  # with this seed, n1 is not hit

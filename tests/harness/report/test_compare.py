@@ -121,6 +121,7 @@ def test_protocols_that_give_the_same_results_do_not_diverge(tmp_path, systems):
     assert snapshot("All 3 operations have the same outcomes in both runs.") in wording(printed)
 
 
+@pytest.mark.slow
 def test_variants_with_different_numeric_options_have_different_titles(tmp_path):
     campaign = tmp_path / "quorums.yaml"
     campaign.write_text(
@@ -131,7 +132,7 @@ def test_variants_with_different_numeric_options_have_different_titles(tmp_path)
     assert printed.startswith("quorum(read_quorum=2) quorum(read_quorum=3)")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kept", [slice(0), slice(150), slice(150, None)], ids=["empty", "no end", "no start"])
 def test_a_partial_trace_changes_neither_the_difference_nor_the_faults(lost_write, tmp_path, kept):
     trace = shutil.copytree(lost_write[0], tmp_path / "run") / "trace.jsonl"
@@ -143,7 +144,7 @@ def test_a_partial_trace_changes_neither_the_difference_nor_the_faults(lost_writ
     assert bool(run.warnings) == (kept != slice(0))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["history.jsonl", "results.json", "run.yaml", "statuses.jsonl", "trace.jsonl"])
 @pytest.mark.parametrize("text", ["", '{"time": 0, "what": "request", "replica": "n1", "process": 0}\n'])
 def test_a_damaged_run_gets_a_page_without_a_false_difference(lost_write, tmp_path, name, text):
@@ -154,6 +155,7 @@ def test_a_damaged_run_gets_a_page_without_a_false_difference(lost_write, tmp_pa
     assert "A write was lost" in page and 'class="marked"' not in page
 
 
+@pytest.mark.slow
 def test_randomized_runs_with_different_seeds_are_not_compared(lost_write):
     first, second = (read_compared_run(directory) for directory in lost_write)
     second = replace(second, settings={**second.settings, "seed": "2"})
@@ -199,6 +201,7 @@ def test_real_runs_begin_with_their_figures_and_no_read_is_marked(tmp_path):
     assert "replies" not in page + done.output and "<mark>" not in page
 
 
+@pytest.mark.slow
 def test_the_violation_of_a_real_run_is_marked(lost_write):
     runs = tuple(replace(read_compared_run(directory), is_real=True, is_randomized=True) for directory in lost_write)
     comparison = compare_runs(runs)
@@ -207,7 +210,7 @@ def test_the_violation_of_a_real_run_is_marked(lost_write):
     assert comparison.divergence is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_late_difference_in_a_long_run_is_shown(tmp_path):
     runs = []
     for result in (1, "<b>"):
@@ -222,7 +225,7 @@ def test_a_late_difference_in_a_long_run_is_shown(tmp_path):
     assert "<b>" not in comparison_page("Two runs", tuple(runs), tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
     done = CliRunner().invoke(main, ["compare", "lost-write", "--results", str(tmp_path)])
     assert done.exit_code == 0, done.output
@@ -240,12 +243,13 @@ def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
     assert '<a href="../lost-write/' in (tmp_path / "new" / "compare.html").read_text("utf-8")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_other_systems_can_be_named(tmp_path):
     done = CliRunner().invoke(main, ["compare", "lost-write", "--systems", "raft,quorum", "--results", str(tmp_path)])
     assert done.exit_code == 0 and done.output.count("The write survived") == 2
 
 
+@pytest.mark.slow
 def test_incomparable_runs_are_rejected(tmp_path):
     for arguments, sentence in (
         (["quickstart", "--systems", "raft,multi-paxos"], snapshot("has no `scenario`")),

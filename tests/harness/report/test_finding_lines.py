@@ -41,6 +41,7 @@ def texts(page: str, element: str) -> list[str]:
     return [unescape(text) for text in re.findall(rf"<{element}>([^<]*)<", page)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("columns", ["", "120"], ids=["unwrapped", "wrapped"])
 def test_the_terminal_indents_each_detail(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, columns: str
@@ -54,6 +55,7 @@ def test_the_terminal_indents_each_detail(
     ]
 
 
+@pytest.mark.slow
 def test_the_report_and_the_junit_file_separate_the_headline_from_the_details(tmp_path: Path) -> None:
     page = reported(tmp_path, STALE_READ).report.read_text()
     assert texts(page, 'p class="sentence"') == [HEADLINE] and not texts(page, 'p class="reason"')
@@ -63,6 +65,7 @@ def test_the_report_and_the_junit_file_separate_the_headline_from_the_details(tm
     assert (failure.text or "").splitlines()[:-1] == [f"- {HEADLINE}", *(f"  {detail}" for detail in DETAILS)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("finding", "headline"),
     [(SECOND_VOTE, "A replica voted twice in one term"), (STORED_SECOND_VOTE, "A protocol invariant was violated")],
@@ -81,6 +84,7 @@ def test_an_invariant_is_named_only_as_the_rule_that_was_violated(
         assert text.count(RULE) == text.count(f'This violates the invariant "{RULE}".') == 1
 
 
+@pytest.mark.slow
 def test_the_number_of_lost_writes_is_printed_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     print_verdict(console(), reported(tmp_path, STALE_READ, lost="at least 3 acknowledged writes were lost (key x)"))
     output = capsys.readouterr().out

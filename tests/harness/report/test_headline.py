@@ -330,6 +330,7 @@ def test_the_cause_is_kept_apart_from_the_symptom():
     assert headline(result, show(read(finding()))).detail == ""
 
 
+@pytest.mark.slow
 def test_the_worst_finding_comes_first_even_behind_many_milder_ones(tmp_path):
     stale_reads = {"checker": "linearizable", "findings": [finding("stale read", f"k{key}") for key in range(62)]}
     loss = {"checker": "convergence", "findings": [finding("lost write")]}

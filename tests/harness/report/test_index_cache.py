@@ -10,6 +10,8 @@ from rashomon.common.files import locked, write_atomically
 from rashomon.harness.report import index, write_index
 from tests.support.stored_results import StoredResults, backdate
 
+pytestmark = pytest.mark.slow
+
 HELD = {"guarantee": "writes are kept", "faults": "crash", "outcome": "held", "detail": "2 kills"}
 
 

@@ -58,6 +58,7 @@ def test_the_tests_do_not_write_to_the_real_job_page():
     assert "GITHUB_STEP_SUMMARY" not in os.environ
 
 
+@pytest.mark.slow
 def test_a_long_summary_is_shortened_and_keeps_what_is_unexpected(tmp_path, monkeypatch):
     page = tmp_path / "page.md"
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(page))

@@ -72,6 +72,7 @@ def test_a_forbidden_event(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_absence_is_shown_only_by_a_complete_record(tmp_path: Path) -> None:
     silence = [{"message": "any", "sender": "n2"}]
     assert problems(tmp_path, never=silence) == []
@@ -125,7 +126,7 @@ CRASH = {"inject": 1, "says": "The leader crashes"}
 READ = {"complete": 2, "results": [1], "says": "The write is read"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_point_that_was_shown_is_the_headline(tmp_path: Path) -> None:
     output, headline, report = run(campaign(tmp_path, {"events": [CRASH, READ]}))
     assert headline == "All is [well]" and "<h1>All is [well]</h1>" in report
@@ -136,7 +137,7 @@ def test_a_point_that_was_shown_is_the_headline(tmp_path: Path) -> None:
     assert "(1) The leader crashes. (0.200 s)" in output and "n2 becomes leader" not in output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_point_that_was_not_shown_names_what_is_missing(tmp_path: Path) -> None:
     point = {"events": [CRASH, {**READ, "results": [2]}], "anomaly": "lost write"}
     output, headline, report = run(campaign(tmp_path, point, outcome="fail", checks={"checkers": ["linearizable"]}))
@@ -146,7 +147,7 @@ def test_a_point_that_was_not_shown_names_what_is_missing(tmp_path: Path) -> Non
     assert "lost write: no checker found it" in output and "had the outcome ok instead of fail" in output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_point_never_hides_a_violation(tmp_path: Path) -> None:
     system = {"primary-backup": {"replication": "async", "replication_interval_seconds": 0.5}}
     output, headline, _ = run(campaign(tmp_path, {"events": [CRASH]}, system))
@@ -154,6 +155,7 @@ def test_a_point_never_hides_a_violation(tmp_path: Path) -> None:
     assert "the scenario's point: All is [well]" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("point", "message"),
     [

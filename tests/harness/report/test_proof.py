@@ -116,6 +116,7 @@ def test_arrows_lead_from_a_transaction_to_later_transactions_and_do_not_overlap
     assert [(arrow.source, arrow.target, arrow.track) for arrow in arrows] == [(1, 2, 1), (2, 3, 1), (3, 1, 2)]
 
 
+@pytest.mark.slow
 def test_any_proof_can_be_rendered():
     random = Random(seed := 20261121)
     for _ in range(150):
@@ -135,6 +136,7 @@ def test_any_proof_can_be_rendered():
         assert sum(bool(row.label) for row in rows) == len(proof), seed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checker", ["linearizable", "invariants"])
 @pytest.mark.parametrize("gone", [None, "at least 3 acknowledged writes were lost (key k)"])
 def test_no_sentence_is_shown_twice(tmp_path, checker, gone):

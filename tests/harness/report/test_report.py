@@ -74,7 +74,7 @@ def violation(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return KINDS["violation"](tmp_path_factory.mktemp("violation"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_errors_of_the_client_are_counted_and_its_bugs_come_first(violation: Path, tmp_path: Path) -> None:
     directory = shutil.copytree(violation, tmp_path / "run")
     results = json.loads((directory / "results.json").read_text("utf-8"))
@@ -93,7 +93,7 @@ def test_errors_of_the_client_are_counted_and_its_bugs_come_first(violation: Pat
     assert "TimeoutError" not in read_page(directory).text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> None:
     page = read_page(violation)
     finding = json.loads((violation / "results.json").read_text("utf-8"))["checks"][0]["findings"][0]
@@ -106,7 +106,7 @@ def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> 
     assert ("a", {"class": "button", "href": "#finding=0", "data-finding": "0"}) in page.elements
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_parts_of_the_run_are_named(violation: Path) -> None:
     words = " ".join(read_page(violation).text.split())
     assert snapshot(
@@ -114,7 +114,7 @@ def test_the_parts_of_the_run_are_named(violation: Path) -> None:
     ) in wording(words)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seeded_bug_is_named(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     results = json.loads((directory / "results.json").read_text("utf-8"))
@@ -123,7 +123,7 @@ def test_a_seeded_bug_is_named(violation: Path, tmp_path: Path) -> None:
     assert snapshot("seeded bug: replies-before-commit, snapshot_every=500") in wording(read_page(directory).text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_messages_are_described_in_the_words_of_the_protocol(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     message = {"type": "accept", "ballot": [1, 1], "entries": []}
@@ -153,7 +153,7 @@ def test_the_verdict_comes_before_everything_else(violation: Path) -> None:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["valid", "violation", "nasty", "failed", "empty"])
 def test_a_page_is_one_well_formed_file_that_loads_nothing(tmp_path: Path, kind: str) -> None:
     page = read_page(KINDS[kind](tmp_path))
@@ -167,7 +167,7 @@ def test_a_page_is_one_well_formed_file_that_loads_nothing(tmp_path: Path, kind:
     assert len(page.scripts) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_strings_from_a_history_are_shown_and_nothing_more(tmp_path: Path) -> None:
     page = read_page(KINDS["nasty"](tmp_path))
     assert snapshot("</script><img src=x onerror=alert(1)>") in wording(page.text)
@@ -183,7 +183,7 @@ def test_script_json_reads_back_as_it_was_and_can_end_no_element() -> None:
     assert not set("<>&\u2028\u2029") & set(text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_rendered_operations_match_the_history(violation: Path) -> None:
     run = read_run_directory(violation)
     operations = read_operations(run.events)
@@ -201,7 +201,7 @@ def test_the_rendered_operations_match_the_history(violation: Path) -> None:
         assert (None if result < 0 else texts["value"][result]) == operation.result
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_finding_points_at_its_operations_in_the_timeline(violation: Path) -> None:
     data = read_page(violation).data
     (finding,) = data["findings"]
@@ -210,7 +210,7 @@ def test_a_finding_points_at_its_operations_in_the_timeline(violation: Path) -> 
     assert keys == {finding["key"]}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(violation: Path) -> None:
     run = read_run_directory(violation)
     html, summary = report_page(run, max_operations=500)
@@ -222,7 +222,7 @@ def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(v
     assert data["findings"][0]["rows"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_throughput_and_latency_cover_the_operations_that_a_page_leaves_out(violation: Path) -> None:
     run = read_run_directory(violation)
     series = Page(report_page(run, max_operations=500)[0]).data["wholeRun"]
@@ -239,14 +239,14 @@ def test_throughput_and_latency_cover_the_operations_that_a_page_leaves_out(viol
     assert "wholeRun" not in read_page(violation).data
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_size_stays_within_reason(tmp_path: Path) -> None:
     directory = SampleRun(pause_ms=8, faults=some_faults()).write(tmp_path)
     assert len(read_operations(read_run_directory(directory).events)) > 2_000
     assert write_report(directory).stat().st_size < 600_000
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("missing", FILES)
 def test_a_report_is_written_whatever_is_missing(violation: Path, tmp_path: Path, missing: str) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
@@ -291,6 +291,7 @@ def test_a_value_keeps_a_key_that_results_once_had(tmp_path: Path) -> None:
     assert read_listed_run(tmp_path).result.system.options == {"protocol": "udp", "cell": 1}
 
 
+@pytest.mark.slow
 def test_a_run_that_failed_shows_its_error_and_its_log(tmp_path: Path) -> None:
     page = read_page(KINDS["failed"](tmp_path))
     assert snapshot("port 21001 is taken: stop what listens there, or free it") in wording(page.text)
@@ -304,7 +305,7 @@ def test_a_run_without_results_has_no_verdict(tmp_path: Path) -> None:
     assert snapshot("expected: valid") in wording(page.text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     results = json.loads((directory / "results.json").read_text("utf-8"))
@@ -322,7 +323,7 @@ def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation:
     assert snapshot("No operation succeeded during 2 of 2 kill") in wording(text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_rate_during_a_fault_comes_with_the_time_in_which_it_was_counted(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     results = json.loads((directory / "results.json").read_text("utf-8"))
@@ -334,7 +335,7 @@ def test_the_rate_during_a_fault_comes_with_the_time_in_which_it_was_counted(vio
     assert "6kill13.660 to 15.219 s044 ms" in read_page(directory).text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_in_a_trace_a_violated_invariant_comes_after_the_reply_that_broke_it(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     times = (
@@ -348,6 +349,7 @@ def test_in_a_trace_a_violated_invariant_comes_after_the_reply_that_broke_it(vio
     assert "\n".join([requested, replied, violated, later, "", "the finding"]) in read_page(directory).text
 
 
+@pytest.mark.slow
 def test_only_the_end_of_a_log_is_carried(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     (directory / "logs" / "n1.log").write_text("".join(f"line {number}\n" for number in range(50_000)), "utf-8")
@@ -433,7 +435,7 @@ def test_a_killed_replica_is_down_from_the_kill_on() -> None:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_notes_and_the_final_reads(violation: Path) -> None:
     notes = read_notes(read_run_directory(violation).events)
     assert [note.text for note in notes] == [snapshot("the clients' work is over"), snapshot("the final reads begin")]
@@ -495,7 +497,7 @@ statuses = records(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck), print_blob=True)
 @given(results=results, history=st.lists(events, max_size=10), sampled=st.lists(statuses | junk, max_size=4))
 def test_nonsense_never_keeps_a_report_from_being_written(

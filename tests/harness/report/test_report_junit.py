@@ -34,7 +34,7 @@ def case_of(path: Path) -> ElementTree.Element:
     return case
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_as_expected_passes(tmp_path: Path) -> None:
     SampleRun().write(tmp_path)
     write_report(tmp_path)
@@ -46,7 +46,7 @@ def test_a_run_as_expected_passes(tmp_path: Path) -> None:
     assert properties["system"] == "multi-paxos(snapshot_every=500)"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_fails_with_the_sentences_of_its_findings(tmp_path: Path) -> None:
     KINDS["violation"](tmp_path)
     write_report(tmp_path)
@@ -56,6 +56,7 @@ def test_a_violation_fails_with_the_sentences_of_its_findings(tmp_path: Path) ->
     assert "rashomon replay results/sample/" in (failure.text or "")
 
 
+@pytest.mark.slow
 def test_page_and_junit_file_say_how_many_operations_are_lost(tmp_path: Path) -> None:
     lost_summary = "at least 7 acknowledged writes are gone"
     directory = write_results(tmp_path / "a", verdict="violation", as_expected=False, gone=lost_summary)
@@ -81,6 +82,7 @@ def test_a_pass_on_one_kind_of_cluster_does_not_replace_a_failure_on_another(tmp
     assert sorted(case.find("failure") is None for case in cases) == [False, True]
 
 
+@pytest.mark.slow
 def test_commands_share_the_file_of_a_campaign(tmp_path: Path) -> None:
     """Three runs with different cases write at the same time. Then one of the cases is written again."""
     directories = [write_results(tmp_path / name, verdict="valid", as_expected=True) for name in ("a", "b", "c")]
@@ -93,6 +95,7 @@ def test_commands_share_the_file_of_a_campaign(tmp_path: Path) -> None:
     assert {case.get("name") for case in suite.iter("testcase")} == {"a", "b", "c"}
 
 
+@pytest.mark.slow
 def test_an_undecided_result_is_an_error_with_the_reason(tmp_path: Path) -> None:
     write_results(tmp_path / "unknown", verdict="unknown", as_expected=False, reason="no fault took effect")
     KINDS["failed"](tmp_path / "failed")
@@ -114,7 +117,7 @@ def test_any_character_makes_valid_xml(tmp_path: Path) -> None:
     assert failure is not None and "\U0001f600" in (failure.get("message") or "")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_index_lists_every_run_newest_first_and_links_its_report(tmp_path: Path) -> None:
     campaign = tmp_path / "quick <start>"
     write_report(write_results(campaign / "20260101T100000-first #1", verdict="valid", as_expected=True))

@@ -104,6 +104,7 @@ def test_the_lines_of_containers_have_times_of_their_own(tmp_path: Path, monkeyp
     ]
 
 
+@pytest.mark.slow
 def test_of_many_lines_those_stay_that_say_something_new_or_follow_a_fault(tmp_path: Path) -> None:
     noise = [(1 + number / 100, f"12:00:00 heartbeat {number}\n") for number in range(900)]
     telling = [(5.001, "lost leadership in term 4\n"), (20, "snapshot written\n")]
@@ -144,6 +145,7 @@ def test_a_line_is_shown_without_its_own_time(line: str, text: str) -> None:
     assert readable(line) == text
 
 
+@pytest.mark.slow
 def test_a_log_can_do_no_harm(tmp_path: Path) -> None:
     evil = "</script><script>alert(1)</script><img src=x onerror=alert(2)>"
     write_log(tmp_path, "n1", (0, ""), (1, f"{evil}\n"), (2, "\x1b[31m\u202ered\n"), (3, "x" * 100_000 + "\n"))

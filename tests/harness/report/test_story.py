@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
 from inline_snapshot import snapshot
 
 from rashomon.cli.output.story import print_story
@@ -45,6 +46,7 @@ def test_a_protocol_declares_its_routine_traffic(tmp_path: Path) -> None:
     assert (folded.label, len(folded.unfolded)) == ("gossip: 2 messages", 2)
 
 
+@pytest.mark.slow
 def test_a_long_story_keeps_both_ends_and_counts_what_it_omits(tmp_path: Path) -> None:
     steps = [part for number in range(500) for part in send(10 * number, "n1->n2", number=number)]
     story = story_in(write_run(tmp_path, steps))
@@ -69,6 +71,7 @@ def test_the_story_says_what_happened_to_a_message(tmp_path: Path) -> None:
     assert [row.label for row in diagram.rows if row.kind == "gap"] == ["3.0 s later"]
 
 
+@pytest.mark.slow
 def test_a_randomized_run_shows_the_last_events_before_its_finding(tmp_path: Path) -> None:
     steps = [step(0, "kill", "n3"), *(part for n in range(200) for part in send(10 * n + 10, "n1->n2", number=n))]
     finding = {"anomaly": "stale read", "sentence": "A read was stale.", "prefix_end": 1_505_000_000}
@@ -91,6 +94,7 @@ def test_a_damaged_trace_is_shown_up_to_the_damage_and_its_text_stays_text(tmp_p
     assert "&lt;b&gt;" in page and "<b>\\" not in page
 
 
+@pytest.mark.slow
 def test_a_log_line_of_a_real_replica_names_the_replica_once(tmp_path: Path) -> None:
     line = "2026-01-01T10:00:00.000Z n2 starts an election\n"
     (tmp_path / "logs").mkdir()

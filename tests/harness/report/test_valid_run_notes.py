@@ -26,6 +26,7 @@ CHECKS = [
 ]
 
 
+@pytest.mark.slow
 def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_results(RunRecord(spec_of(minimum_operations=0), tmp_path, datetime.now(UTC), checks=CHECKS).results())
     results = json.loads((tmp_path / "results.json").read_text())

@@ -88,7 +88,7 @@ def test_cases_arrive_unchanged(campaign, tmp_path):
     assert [case.clients.model_fields_set for case in received] == [case.clients.model_fields_set for case in cases]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_results_arrive_unchanged(tmp_path):
     results = rashomon.run("quickstart", cluster="simulated", seed=1, results=tmp_path)
     assert any(run.findings for run in results.runs)

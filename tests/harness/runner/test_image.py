@@ -66,7 +66,7 @@ def test_an_unavailable_package_fails_the_build(install):
         run_commands(["driver==2"], unavailable="driver")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("installer", "expected"), [("conda\n", ["driver==2"]), ("pip\n", [])])
 def test_a_package_from_a_directory_is_installed_only_if_conda_built_it(install, installer, expected):
     directory = install("driver", "2")

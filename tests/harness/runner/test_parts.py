@@ -32,7 +32,7 @@ FILES = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_needs_of_a_project(tmp_path):
     for name, text in FILES.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)

@@ -92,7 +92,7 @@ class ForgetsLastEnqueues(Correct):
         super().recover([record for record in records if record not in lost])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("is_single", [True, False])
 @pytest.mark.parametrize(("store", "expected"), [(Correct, "valid"), (ForgetsLastEnqueues, "violation")])
 def test_interrupted_operations_do_not_hide_a_small_loss_from_a_queue(tmp_path, is_single, store, expected):
@@ -124,7 +124,7 @@ def test_a_lost_write_is_a_violation_at_every_level(tmp_path, workload, store, l
     assert result.sentence.endswith(f"required: {level} and no lost write, because the campaign specifies that level")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_registers_that_are_all_overwritten_after_the_restart_do_not_hide_the_loss(tmp_path):
     results = check_store(tmp_path, ForgetsOnRestart, "{rw-register: {keys: 2, writes_per_key: 10000}}", rate=40)
     assert [result.findings[0].anomaly for result in results if result.findings] == ["lost write"]

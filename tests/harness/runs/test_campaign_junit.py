@@ -14,7 +14,7 @@ from rashomon.cli.output.ci import forget_removed_explorations
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.run import _Run
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 CAMPAIGN = """
 name: nightly

@@ -26,6 +26,8 @@ from tests.support import styled_store
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.slow
+
 ENVELOPE = """
   values: strings
   operations:
@@ -57,7 +59,7 @@ def run(directory, **keys):
     return done.exit_code, " ".join(done.output.split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_refusal_with_status_200_is_no_lost_write(tmp_path):
     require_networks()
     description = describe(tmp_path, "envelope", ENVELOPE)
@@ -73,7 +75,7 @@ def test_a_refusal_with_status_200_is_no_lost_write(tmp_path):
     assert code == 0, output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_advice_for_a_missing_key_can_be_followed(tmp_path):
     require_networks()
     description = describe(tmp_path, "field", FIELD)

@@ -134,6 +134,7 @@ def test_a_client_that_reads_until_there_is_something_makes_the_run_unknown() ->
     assert notes(OneCopy(tries=2)) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("machine", ["kv", "write-once", "set", "counter", "log", "queue"])
 def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.MonkeyPatch, machine: str) -> None:
     monkeypatch.setattr(module, "REPLICATION_TIMEOUT_SECONDS", 0.05)

@@ -50,7 +50,7 @@ def change(directory: Path, *without: str, **keys: object) -> None:
     (directory / "run.yaml").write_text(yaml.safe_dump({key: data[key] for key in data.keys() - {*without}}))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_incomplete_run_yaml_is_not_replayed(directory: Path) -> None:
     assert read_spec(directory) == sample_spec(seconds=2)
     lines = (directory / "run.yaml").read_text().splitlines(keepends=True)
@@ -132,6 +132,7 @@ script:
 """
 
 
+@pytest.mark.slow
 def test_a_run_of_format_1_opens_with_current_names(tmp_path: Path) -> None:
     directory = tmp_path / "old" / "run"
     directory.mkdir(parents=True)
@@ -200,7 +201,7 @@ def test_earlier_formats_are_checked_but_their_simulations_are_not_repeated(dire
     assert "update Rashomon" in rashomon("check", directory).output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_differs_from_one_with_other_injections(directory: Path, tmp_path: Path) -> None:
     """Even if both `run.yaml` plan the same: what counts is what was done."""
     other = SampleRun(seconds=5).write(tmp_path / "other")
@@ -230,6 +231,7 @@ def test_code_in_a_directory_is_not_run(directory: Path, command: str) -> None:
     assert command == "report" or "add --trust" in result.stderr
 
 
+@pytest.mark.slow
 def test_code_is_run_if_it_is_the_same_as_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(tmp_path)
     module = tmp_path / "of_my_own.py"
@@ -283,6 +285,7 @@ def test_own_classes_are_found_next_to_the_campaign_and_later_where_they_were(tm
     assert call("check", "results/latest", "--trust").returncode == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trust", first_is_fast([[], ["--trust"]]))
 def test_an_object_that_is_not_a_workload_is_not_called(directory: Path, trust: list[str]) -> None:
     """Also if it is a file that the reader has, and `run.yaml` knows it."""
@@ -310,7 +313,7 @@ def test_links_out_of_a_directory_are_rejected(directory: Path, name: str, targe
     assert client.get(f"/theirs/{name}/passwd").status_code == 404
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_damaged_trace_leaves_the_report(directory: Path) -> None:
     step = b'{"time":1,"what":"send","replica":"n1","peer":"n2","key":"k","message":{"type":"vote"}}\n'
     for damage in (b"\xff", b'{"time":1}', b'{"time":1,"what":"send","replica":[]}', b"[" * 100_000):
@@ -356,6 +359,7 @@ def test_neither_a_module_nor_a_link_counts_as_a_built_in_description(tmp_path: 
             verify_custom_code(spec_of(), tmp_path, [name])
 
 
+@pytest.mark.slow
 def test_a_run_whose_system_description_is_missing_says_where_copies_are(directory: Path, tmp_path: Path) -> None:
     system = tmp_path / "moved" / "store.yaml"
     change(directory, system={"name": str(system), "options": {}, "stated": [], "bugs": []})

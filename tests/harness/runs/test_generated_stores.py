@@ -24,7 +24,7 @@ HARD_SEEDS = (1193, 1518)
 """A replica that applies its backlog out of order, and an auction house that hides only its later auctions."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seed", "workload"),
     [*product(sorted({*SEEDS, *HARD_SEEDS}), [None]), *product(SEEDS[::8], NAMED_WORKLOADS)],

@@ -89,7 +89,7 @@ def record_steps(tmp_path, monkeypatch, failing_step=None):
     return steps[: steps.index("CHECKING")]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_part_acts_between_the_phases(tmp_path, monkeypatch):
     assert record_steps(tmp_path, monkeypatch) == [
         *("SETTING UP", "before_start", "after_start", "before_work"),

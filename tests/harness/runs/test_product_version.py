@@ -18,6 +18,7 @@ def versions_of(project):
     return product_versions(load_campaign(project / "campaign.yaml")[0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "version"),
     [
@@ -67,6 +68,7 @@ def test_a_command_is_proposed_for_an_installed_server_that_prints_its_version(t
     assert propose_version_command(script) == command
 
 
+@pytest.mark.slow
 def test_an_installed_program_is_found_by_its_path_or_by_a_line_that_extends_the_path(tmp_path, monkeypatch):
     server = tmp_path / "bin/server"
     server.parent.mkdir()

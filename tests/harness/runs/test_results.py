@@ -80,6 +80,7 @@ UNKNOWN = CheckResult("b", "unknown", "too large")
 VIOLATION = CheckResult("c", "violation", "something is wrong", [Finding("c", "lost write", "x was lost")])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "verdict", "reason"),
     [
@@ -108,6 +109,7 @@ def test_a_doubtful_history_is_unknown_regardless_of_the_checkers(
     assert results.as_expected == (verdict == "valid")
 
 
+@pytest.mark.slow
 def test_a_function_that_never_succeeds_proves_nothing() -> None:
     reads = [operation(kind) for _ in range(40) for kind in ("invoke", "ok")]
     writes = [{**operation(kind, "write"), "error": "status\n 405"} for _ in range(20) for kind in ("invoke", "info")]
@@ -122,6 +124,7 @@ def test_a_function_that_never_succeeds_proves_nothing() -> None:
     assert account(events=[*reads, *writes], checks=[VIOLATION]).results().verdict == "violation"
 
 
+@pytest.mark.slow
 def test_a_violation_says_how_many_operations_are_lost() -> None:
     check = replace(VIOLATION, gone="at least 7 acknowledged writes are gone")
     assert account(checks=[VALID, check]).results().gone == snapshot("at least 7 acknowledged writes are gone")
@@ -129,11 +132,13 @@ def test_a_violation_says_how_many_operations_are_lost() -> None:
     assert account(checks=[check], tainted="a restart").results().gone is None
 
 
+@pytest.mark.slow
 def test_a_run_that_failed_is_never_as_expected() -> None:
     assert not account(spec=spec_of(expect="unknown"), error="no disk").results().as_expected
     assert account(spec=spec_of(expect="unknown"), checks=[UNKNOWN]).results().as_expected
 
 
+@pytest.mark.slow
 def test_results_are_json_and_name_the_command_that_repeats_the_run(tmp_path: Path) -> None:
     results = account(checks=[VIOLATION]).results()
     write_results(replace(results, directory=tmp_path))
@@ -144,11 +149,13 @@ def test_results_are_json_and_name_the_command_that_repeats_the_run(tmp_path: Pa
     assert {"rashomon", "python", "requests"} <= set(results.versions)
 
 
+@pytest.mark.slow
 def test_results_that_cannot_be_written_give_a_short_error(tmp_path: Path) -> None:
     with pytest.raises(RunFailed, check=message_matches(snapshot(r"cannot write .*results\.json"))):
         write_results(replace(account().results(), directory=tmp_path / "nowhere"))
 
 
+@pytest.mark.slow
 def test_caveats_are_shown_next_to_a_valid_verdict(capsys: pytest.CaptureFixture[str]) -> None:
     outage = "no operation succeeded during 2 of 2 kill"
     record = account(checks=[VALID])
@@ -160,6 +167,7 @@ def test_caveats_are_shown_next_to_a_valid_verdict(capsys: pytest.CaptureFixture
     assert record.results().caveats == []
 
 
+@pytest.mark.slow
 def test_a_bug_in_the_client_is_named_with_its_operations(capsys: pytest.CaptureFixture[str]) -> None:
     wrong = {**operation("info"), "error": "IndexError (mistake in client.py:14): list index out of range"}
     late = {**operation("info"), "error": "[red]\x1b[31mTimeoutError[/]"}

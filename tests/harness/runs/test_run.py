@@ -107,7 +107,7 @@ def saved(directory: Path) -> dict[str, Any]:
     return results
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_from_set_up_to_results(tmp_path: Path) -> None:
     cluster, watcher = FakeClusterWithService(3), Watcher()
     spec = spec_of(checks=ALWAYS_VALID, duration_seconds=0.3)
@@ -139,7 +139,7 @@ def test_a_run_from_set_up_to_results(tmp_path: Path) -> None:
         assert (tmp_path / "run" / name).stat().st_size > 0, name
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("recognizes_repetitions", [True, False])
 def test_a_lost_operation_is_sent_again_only_to_a_system_that_recognizes_it(
     tmp_path: Path, recognizes_repetitions: bool
@@ -153,7 +153,7 @@ def test_a_lost_operation_is_sent_again_only_to_a_system_that_recognizes_it(
     assert (max(sent.values()) > 1) is recognizes_repetitions
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_final_reads_come_after_the_work(tmp_path: Path) -> None:
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID))
     assert results["notes"] == []
@@ -165,7 +165,7 @@ def test_final_reads_come_after_the_work(tmp_path: Path) -> None:
     assert {event["f"] for event in events[place + 1 :]} == {"read"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_statuses_are_sampled(tmp_path: Path) -> None:
     execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID))
     samples = [json.loads(line) for line in (tmp_path / "run" / "statuses.jsonl").read_text("utf-8").splitlines()]
@@ -184,7 +184,7 @@ def test_statuses_are_sampled(tmp_path: Path) -> None:
     assert (samples[0]["state"], samples[0]["role"]) == ("up", "leader")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("death", "verdict", "reason"),
     [
@@ -207,7 +207,7 @@ def test_a_crash_counts_regardless_of_the_checkers_of_the_campaign(
     assert reason in wording(results["reason"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_faults_are_injected_counted_and_healed(tmp_path: Path) -> None:
     cluster = FakeClusterWithService(3)
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4), cluster)
@@ -216,7 +216,7 @@ def test_faults_are_injected_counted_and_healed(tmp_path: Path) -> None:
     assert results["verdict"] == "valid"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_may_be_expected(tmp_path: Path) -> None:
     checks = {"checkers": [*ALWAYS_VALID["checkers"], "tests.support.made_up_checkers:AlwaysViolation"]}
     results = execute(tmp_path / "run", spec_of(checks=checks, expect="violation"))
@@ -226,7 +226,7 @@ def test_a_violation_may_be_expected(tmp_path: Path) -> None:
     assert not results["as_expected"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_crash_of_a_checker_is_unknown_and_the_others_still_run(tmp_path: Path) -> None:
     checks = {"checkers": ["tests.support.made_up_checkers:Crashing", *ALWAYS_VALID["checkers"]]}
     results = execute(tmp_path / "run", spec_of(checks=checks))
@@ -235,7 +235,7 @@ def test_a_crash_of_a_checker_is_unknown_and_the_others_still_run(tmp_path: Path
     assert snapshot("the checker crashed") in wording(results["reason"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_with_too_few_operations_is_unknown(tmp_path: Path) -> None:
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, minimum_operations=1_000_000))
     assert results["verdict"] == "unknown"
@@ -245,7 +245,7 @@ def test_a_run_with_too_few_operations_is_unknown(tmp_path: Path) -> None:
     assert results["verdict"] == "violation", "but a violation is one after however few operations"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_history_that_breaks_the_rules_is_not_checked(tmp_path: Path) -> None:
     directory = tmp_path / "run"
 
@@ -260,7 +260,7 @@ def test_a_history_that_breaks_the_rules_is_not_checked(tmp_path: Path) -> None:
     assert results["checks"] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_history_that_cannot_be_read_is_not_checked(tmp_path: Path) -> None:
     directory = tmp_path / "run"
     watcher = Watcher("checking", lambda: (directory / "history.jsonl").write_text("nonsense\n{}\n", "utf-8"))
@@ -269,7 +269,7 @@ def test_a_history_that_cannot_be_read_is_not_checked(tmp_path: Path) -> None:
     assert snapshot("history.jsonl:1: not JSON") in wording(results["audit"][0])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_tainted_network_makes_the_verdict_unknown(tmp_path: Path) -> None:
     class Tainted(FakeClusterWithService):
         def __init__(self) -> None:
@@ -287,6 +287,7 @@ def test_a_tainted_network_makes_the_verdict_unknown(tmp_path: Path) -> None:
 # What fails
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["enter", "begin_run"])
 def test_a_cluster_that_does_not_come_up_fails_the_run(tmp_path: Path, step: str) -> None:
     cluster = FakeClusterWithService(3)
@@ -300,7 +301,7 @@ def test_a_cluster_that_does_not_come_up_fails_the_run(tmp_path: Path, step: str
     assert (tmp_path / "run" / "run.yaml").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_logs_that_cannot_be_saved_are_only_noted(tmp_path: Path) -> None:
     cluster = FakeClusterWithService(3)
     cluster.failing.add("save_logs")
@@ -309,6 +310,7 @@ def test_logs_that_cannot_be_saved_are_only_noted(tmp_path: Path) -> None:
     assert snapshot("logs could not be saved") in wording("\n".join(results["notes"]))
 
 
+@pytest.mark.slow
 def test_a_disk_that_is_full_ends_the_run_with_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     really_write = os.write
     room = threading.Semaphore(100)
@@ -328,7 +330,7 @@ def test_a_disk_that_is_full_ends_the_run_with_an_error(tmp_path: Path, monkeypa
     assert {check["verdict"] for check in results["checks"]} == {"valid"}, "the partial history is checked"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_bug_in_the_harness_is_reported_and_everything_is_healed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -345,7 +347,7 @@ def test_a_bug_in_the_harness_is_reported_and_everything_is_healed(
     assert saved(tmp_path / "run")["operations"]["ok"] > 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_continues_when_progress_cannot_be_shown(tmp_path: Path) -> None:
     class BrokenProgress(NoProgress):
         def phase(self, name: str) -> None:
@@ -357,6 +359,7 @@ def test_a_run_continues_when_progress_cannot_be_shown(tmp_path: Path) -> None:
     assert execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID), progress=BrokenProgress())["verdict"] == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "words"),
     first_is_fast(
@@ -388,8 +391,7 @@ def run_that_does_not_recover(directory: Path, down: tuple[str, ...] = (), **cha
     return execute(directory, spec, cluster, BreaksDown())
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
+@pytest.mark.long
 def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_path: Path) -> None:
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "violation"
@@ -403,7 +405,7 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
     assert results["seconds"]["recovery"] is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stall_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
     rarely = {"concurrency": 3, "rate_per_second": 0.01}
     silent = run_that_does_not_recover(tmp_path / "silent", clients=rarely)
@@ -417,7 +419,7 @@ def test_a_stall_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
     assert partly["verdict"] == "unknown" and snapshot("n2 was not running") in wording(partly["reason"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("error", "words"),
     [
@@ -434,7 +436,7 @@ def test_a_stall_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, w
 # Interruptions
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_signal_that_another_thread_takes_ends_the_work_too(tmp_path: Path) -> None:
     def send() -> None:
         signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
@@ -445,6 +447,7 @@ def test_a_signal_that_another_thread_takes_ends_the_work_too(tmp_path: Path) ->
     assert results["interrupted"]
 
 
+@pytest.mark.slow
 def test_an_interruption_ends_the_work_and_everything_is_kept(tmp_path: Path) -> None:
     cluster, interrupt = FakeClusterWithService(3), threading.Event()
 
@@ -492,7 +495,7 @@ def test_an_interruption_in_any_phase(tmp_path: Path, phase: str) -> None:
     assert results == saved(tmp_path / "run")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_interruption_while_checking_ends_the_checks(tmp_path: Path) -> None:
     interrupt = threading.Event()
     made_up_checkers.Endless.begun = False
@@ -515,6 +518,7 @@ def test_an_interruption_while_checking_ends_the_checks(tmp_path: Path) -> None:
     assert results["checks"][0]["sentence"] == "cancelled"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("presses", first_is_fast([1, 2]))
 def test_control_c_in_the_main_thread(tmp_path: Path, presses: int) -> None:
     """The first one is an interruption; the second one gives up the checks, and is raised when all is clean."""
@@ -553,6 +557,7 @@ def test_control_c_in_the_main_thread(tmp_path: Path, presses: int) -> None:
 # Run directories
 
 
+@pytest.mark.slow
 def test_directories_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """So they are in order also where clocks go back in autumn."""
     monkeypatch.setenv("TZ", "XYZ-11:30")
@@ -598,7 +603,7 @@ def test_results_that_cannot_be_made_give_a_short_error(tmp_path: Path) -> None:
 # Replay
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replay_has_the_same_faults_and_the_same_operations(tmp_path: Path) -> None:
     spec = spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4)
     for name in ("one", "two"):
@@ -611,7 +616,7 @@ def test_a_replay_has_the_same_faults_and_the_same_operations(tmp_path: Path) ->
     assert not compare_runs(tmp_path / "one", tmp_path / "other").same
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     for name in ("one", "two"):
         execute(tmp_path / name, spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4))
@@ -632,7 +637,7 @@ def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     assert compare_runs(tmp_path / "one", tmp_path / "two").same
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     execute(tmp_path / "one", spec_of(cluster="simulated", expect="violation", duration_seconds=0.4))
     interrupt = threading.Event()

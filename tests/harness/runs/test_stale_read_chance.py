@@ -55,7 +55,7 @@ def test_a_run_cannot_miss_a_chance_that_it_did_not_have():
     assert has_missed([WRITE], role="leader", clients={"mode": "leader"})
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("workload", ["register", "set", "counter"])
 @pytest.mark.parametrize("has_readers", [False, True])
 def test_aimed_reads_and_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, workload, has_readers):
@@ -82,7 +82,7 @@ def test_aimed_reads_and_dedicated_readers_take_the_chance_that_private_keys_mis
     assert {client for client in functions if functions[client] == {"read"}} == ({3, 4, 5} if has_readers else set())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("aims_reads", [False, True])
 def test_an_aimed_read_exposes_local_reads(tmp_path, monkeypatch, aims_reads):
     (spec,) = load_entry(
@@ -114,6 +114,7 @@ def test_each_replica_keeps_a_writer(clients, readers):
     assert list(spec_of(clients={"concurrency": clients, "dedicated_readers": True}).clients.readers(3)) == readers
 
 
+@pytest.mark.slow
 def test_with_mixed_keys_each_client_writes_a_shared_and_a_private_key():
     workload = make_workload(
         spec_of(workload={"name": "register", "options": {"mixed_keys": True, "shared_keys": True}})

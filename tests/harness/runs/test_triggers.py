@@ -24,6 +24,7 @@ def case_of(directory: Path, options: str, top: str = "systems: etcd") -> RunSpe
     return load_campaign(directory / "trial.yaml")[0]
 
 
+@pytest.mark.slow
 def test_a_triggered_fault_has_no_times_and_is_awaited_from_the_start(tmp_path: Path) -> None:
     case = case_of(tmp_path, "trigger: {file: '*.snap', is: created}")
     assert planned_injections(case) == [] and case.nemesis.streams[0].first_seconds == 0
@@ -62,6 +63,7 @@ def test_invalid_triggers_are_rejected_with_their_line(tmp_path: Path, options: 
     assert "trial.yaml:2: " in str(error.value) and sentence in wording(str(error.value))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("top", "sentence"),
     [

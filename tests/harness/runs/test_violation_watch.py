@@ -16,8 +16,7 @@ from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
+@pytest.mark.long
 def test_a_violation_is_found_only_once_it_is_in_the_file(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     watch = ViolationWatch(spec_of(until_violation=True), tmp_path / "history.jsonl")
@@ -40,7 +39,7 @@ def test_a_violation_is_found_only_once_it_is_in_the_file(tmp_path: Path) -> Non
         history.close()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_transactions_are_held_to_the_level_that_is_demanded(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     spec = spec_of(
@@ -90,6 +89,7 @@ def test_other_runs_are_not_watched(tmp_path: Path) -> None:
     assert not watch.found.is_set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "error", "is_found"),
     [

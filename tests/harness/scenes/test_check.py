@@ -116,6 +116,7 @@ def generate_observation(random, max_transactions):
     return SceneObservation(scene.rows, transactions, rows | {"x": "1"} if random.random() < 0.1 else rows)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", [SERIALIZABLE, SNAPSHOT_ISOLATION])
 @pytest.mark.parametrize(
     ("seeds", "max_transactions"), [(100, 3), pytest.param(600, 4, marks=pytest.mark.long)], ids=["few", "many"]

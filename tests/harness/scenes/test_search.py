@@ -9,6 +9,8 @@ from rashomon.harness.scenes.stage import Venue
 from rashomon.harness.scenes.statements import SceneTable
 from tests.support.database_in_client import database_in_client
 
+pytestmark = pytest.mark.slow
+
 SERVER = r'''
 import random, re, threading
 
@@ -104,14 +106,14 @@ def test_three_planted_bugs_give_three_findings(tmp_path):
     assert {(proof.anomaly, proof.recurrences, proof.repeats) for proof in report.proofs} == {("write skew", 20, 20)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("defect", ["unknown commits", "lag"])
 def test_an_unknown_outcome_or_a_stale_final_read_is_no_violation(tmp_path, defect):
     report = search(tmp_path, defect, lambda report: report.scenes > 300)
     assert (report.proofs, report.doubt) == ([], "")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_that_never_recurs_is_reported_with_that_count(tmp_path):
     with database_in_client(tmp_path, SERVER, "{defects: one wrong read}") as system:
         reports = (SceneSearch(venue_of(system), "serializable", seed).run(0.1) for seed in range(100))
@@ -120,8 +122,6 @@ def test_a_violation_that_never_recurs_is_reported_with_that_count(tmp_path):
     assert "-- '0'" in proof.script.replace("waits, then ", "")
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_a_rejected_kind_of_statement_is_left_out_and_named(tmp_path):
     report = search(tmp_path, "no locks", lambda report: True)
     assert list(report.unsupported) == ["locking read"]
@@ -129,7 +129,7 @@ def test_a_rejected_kind_of_statement_is_left_out_and_named(tmp_path):
     assert report.conclusive
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_levels_with_a_strong_promise_get_scenes(tmp_path):
     promises = {"read committed": "read-committed", "repeatable read": "snapshot-isolation"}
     with database_in_client(tmp_path, SERVER, "{defects: none}") as system:

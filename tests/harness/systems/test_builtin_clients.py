@@ -70,6 +70,7 @@ def test_postgresql_always_has_a_limit_for_connecting(
     assert calls == [whole]
 
 
+@pytest.mark.slow
 def test_postgresql_does_not_close_a_connection_that_another_thread_uses(load: Any) -> None:
     here, there = socket.socketpair()
     with here, there:

@@ -63,6 +63,7 @@ def script(text, arguments=""):
     return f"sh -c {shlex.quote(text.replace('$line', '$$line'))} sh {arguments}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["a b", 'it\'s "x"', "$(touch hacked)", "`touch hacked`; {key} $HOME"])
 def test_a_value_stays_text(client, tmp_path, value):
     request = script('printf %s "$2" > plain; printf %s "$3" > json; echo OK', """{key} {value} '["{value}"]'""")
@@ -73,6 +74,7 @@ def test_a_value_stays_text(client, tmp_path, value):
     assert not (tmp_path / "hacked").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("output", "expected"),
     [
@@ -102,6 +104,7 @@ def test_only_a_listed_output_is_a_result(client, output, expected):
         assert call(session, "read") == expected
 
 
+@pytest.mark.slow
 def test_a_learned_description_marks_a_new_output_but_never_presumes_from_an_error(client):
     write = {"request": script("echo queued; exit $2", "{key} {value}"), "acknowledged": OK}
     with client({"write": write}, learned=True) as session:
@@ -110,6 +113,7 @@ def test_a_learned_description_marks_a_new_output_but_never_presumes_from_an_err
     assert (error.name, error.has_response, error.http_status) == ("exit 1", True, None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("f", "reply", "meaning"),
     [
@@ -139,6 +143,7 @@ def test_a_new_reply_suggests_only_a_result_whose_words_it_has(client, f, reply,
     assert ("info" in outcome) == (meaning is None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "output"),
     [
@@ -156,6 +161,7 @@ def test_a_prompt_that_changes_is_no_part_of_the_response(client, first, output)
         assert call(session, "write", 1) == {"ok": None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("output", "outcome"), [("DOWN since noon", "info"), ("QUEUED", "new_response")])
 def test_the_refusal_of_one_command_is_no_success_of_another(client, output, outcome):
     read = {**READ, "refused": [{"status": "exit 0", "like": {"stdout": "DOWN", "stderr": ""}}]}
@@ -176,7 +182,7 @@ def is_gone(pid):
     return not status.exists() or ") Z " in status.read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_command_that_hangs_is_killed_with_its_children(client, tmp_path):
     request = script("sleep 600 & echo $! > child; echo waiting; wait", "{key} {value}")
     with client({"write": {"request": request, "acknowledged": OK}}, timeout=1.0) as session:
@@ -184,6 +190,7 @@ def test_a_command_that_hangs_is_killed_with_its_children(client, tmp_path):
     wait_for(lambda: is_gone(int((tmp_path / "child").read_text())))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prompt", ["> ", ""])
 def test_a_session_is_kept_and_gets_only_plain_words(client, tmp_path, prompt):
     loop = f"echo started >> log; while printf '{prompt}'; read -r line; do echo \"$line\" >> log; echo OK; done"
@@ -194,6 +201,7 @@ def test_a_session_is_kept_and_gets_only_plain_words(client, tmp_path, prompt):
     assert (tmp_path / "log").read_text().splitlines() == ["started", "put k 1", "put k 2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "expected"),
     [
@@ -214,6 +222,7 @@ def test_an_error_that_ends_with_the_request_is_no_echo(client, start, expected)
         assert call(session, "read") == expected
 
 
+@pytest.mark.slow
 def test_an_echo_is_no_response_without_a_prompt(client):
     loop = 'while read -r line; do echo Welcome; echo "$line"; sleep 0.1; echo OK; done'
     write = {"session": script(loop), "request": "put {key} {value}", "acknowledged": REPLY}
@@ -221,6 +230,7 @@ def test_an_echo_is_no_response_without_a_prompt(client):
         assert call(session, "write", 1) == {"ok": None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prompt", ["> ", ""])
 @pytest.mark.parametrize("separator", ["", "\n"], ids=["one line", "many lines"])
 def test_a_long_response_is_decoded_only_a_few_times(client, tmp_path, monkeypatch, prompt, separator):
@@ -247,6 +257,7 @@ def starts_in(directory):
     return (directory / "log").read_text().count("started")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("prompt", "reply", "starts"),
     [("> ", "OK", 1), ("> ", "follower", 1), ("> ", "redirecting", 3), ("> ", "OK queued", 3), ("", "follower", 3)],
@@ -259,6 +270,7 @@ def test_a_session_serves_the_next_client_unless_a_response_may_follow(client, t
     assert starts_in(tmp_path) == starts
 
 
+@pytest.mark.slow
 def test_a_session_that_only_refuses_is_replaced_in_the_end(client, tmp_path, monkeypatch):
     monkeypatch.setattr(description, "_KEEP_SECONDS", -1)
     for _ in range(2):
@@ -267,6 +279,7 @@ def test_a_session_that_only_refuses_is_replaced_in_the_end(client, tmp_path, mo
     assert starts_in(tmp_path) == 2
 
 
+@pytest.mark.slow
 def test_a_failing_session_is_not_restarted_at_once(client, monkeypatch):
     pauses = []
     monkeypatch.setattr(command_operations, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pauses.append))
@@ -276,7 +289,7 @@ def test_a_failing_session_is_not_restarted_at_once(client, monkeypatch):
     assert len(pauses) == 1 and 0 < pauses[0] <= 15
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_slow_start_is_continued_but_a_late_response_is_dropped(client, tmp_path):
     os.mkfifo(gate := tmp_path / "gate")
     loop = "echo started >> log; while read -r line < gate; printf '> '; read -r line; do echo OK; done"
@@ -290,6 +303,7 @@ def test_a_slow_start_is_continued_but_a_late_response_is_dropped(client, tmp_pa
     wait_for(lambda: starts_in(tmp_path) == 2)
 
 
+@pytest.mark.slow
 def test_polls_of_the_role_share_a_session_until_the_role_changes(client, tmp_path):
     loop = "echo started >> log; while printf '> '; read -r line; do cat role; done"
     role = {"session": script(loop), "request": "role", "result": "words.w1"}
@@ -301,6 +315,7 @@ def test_polls_of_the_role_share_a_session_until_the_role_changes(client, tmp_pa
             assert starts_in(tmp_path) == starts
 
 
+@pytest.mark.slow
 def test_a_session_gets_its_input_once(client, tmp_path):
     loop = 'while printf "> "; read -r line; do echo "$line" >> log; echo OK; done'
     write = {"session": script(loop), "input": "connect {port}", "request": "put {key} {value}", "acknowledged": REPLY}
@@ -322,12 +337,14 @@ def test_a_session_does_not_write_to_the_users_history(client, tmp_path, monkeyp
     assert list(home.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_session_that_ends_gives_no_response(client):
     write = {"session": script("read -r line"), "request": "{key} {value}", "acknowledged": REPLY}
     with client({"write": write}) as session:
         assert call(session, "write", 1) == {"info": "ConnectionError: the command has ended: no output"}
 
 
+@pytest.mark.slow
 def test_the_role_is_a_word_of_the_output(client):
     for path in ("words.role", "words.w4"):
         role = {"request": "echo up, 3, role: master", "result": path}
@@ -348,6 +365,7 @@ def problem_of(path, **keys):
     return str(error.value).rpartition(".yaml")[2]
 
 
+@pytest.mark.slow
 def test_a_wrong_description_is_rejected(tmp_path):
     def with_write(top=None, keys=None, **write):
         return describe(tmp_path, {"read": READ, "write": {**WRITE, **write}}, top, **(keys or {}))
@@ -385,6 +403,7 @@ def test_a_wrong_description_is_rejected(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_the_default_load_follows_the_cost_of_a_start(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: {0, 1}, raising=False)
     path = describe(tmp_path, {"read": READ, "write": WRITE}, cpu_seconds=0.4)
@@ -399,6 +418,7 @@ def test_the_default_load_follows_the_cost_of_a_start(tmp_path, monkeypatch):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chooses_server", [False, True])
 def test_the_history_names_a_replica_only_if_the_program_has_no_choice(tmp_path, chooses_server):
     case = case_of(describe(tmp_path, {"read": READ, "write": WRITE}, chooses_server=chooses_server))

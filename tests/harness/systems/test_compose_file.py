@@ -40,6 +40,7 @@ def preview(directory: Path, text: str = FILE) -> ComposeFile:
     return preview_compose_file(directory / "compose.yaml", ["api"], {})
 
 
+@pytest.mark.slow
 def test_every_container_has_a_name(tmp_path: Path) -> None:
     file = preview(tmp_path)
     services = file.service_map(file.replica_count)
@@ -68,11 +69,13 @@ def test_instances_that_a_run_does_not_use_as_replicas_are_ordinary_containers(t
     assert preview(tmp_path).service_map(1).instances["api"] == ("n1", "api-2")
 
 
+@pytest.mark.slow
 def test_a_profile_can_be_enabled_in_the_env_file(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text('COMPOSE_PROFILES="other,tools"  # for now\n')
     assert "debug" in preview(tmp_path).services
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "restarts_by_exit"),
     [
@@ -90,6 +93,7 @@ def test_restart_policies(tmp_path: Path, settings: str, restarts_by_exit: list[
     assert [api.is_restarted(0, 0), api.is_restarted(1, 1), api.is_restarted(1, 2)] == restarts_by_exit
 
 
+@pytest.mark.slow
 def test_other_files_and_variables_are_resolved_without_compose(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -121,7 +125,7 @@ def test_a_change_of_one_preview_does_not_reach_the_next(tmp_path: Path) -> None
     assert preview(tmp_path).replica_count == 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_compose
 def test_a_preview_has_the_containers_of_a_run(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("COUNT=3\nCOMPOSE_PROFILES=tools\n")
@@ -133,7 +137,7 @@ def test_a_preview_has_the_containers_of_a_run(tmp_path: Path) -> None:
     assert previewed == read_compose_file(tmp_path / "compose.yaml", ["api"], {}).instances(2)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_compose
 def test_a_run_redacts_the_passwords_in_the_files_of_the_project(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("DB_PASSWORD=sesame-1\nOTHER_PASSWORD=postgres\nDB_HOST=database\n")
@@ -145,7 +149,7 @@ def test_a_run_redacts_the_passwords_in_the_files_of_the_project(tmp_path: Path)
     assert redact.redact("sesame-1 sesame-2 sesame-3 postgres database") == "*** *** *** postgres database"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_compose
 def test_a_file_that_only_compose_can_read(tmp_path: Path) -> None:
     aliases = f"x-row: &row [{'0,' * 300}]\nx-table: [{'*row, ' * 50}]\n"

@@ -146,7 +146,7 @@ def compose():
     return command
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(PROJECTS))
 def test_a_project_means_the_same_as_to_compose(tmp_path, compose, seed):
     write_project(tmp_path, random.Random(seed))

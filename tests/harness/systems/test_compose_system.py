@@ -25,6 +25,7 @@ def described(directory, keys="", compose="services: {api: {image: library}}"):
     return make_system(str(directory / "app.yaml"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("keys", "seconds"), [("", 120), ("ready_seconds: 30", 30)])
 def test_a_replica_without_a_health_check_has_the_time_of_other_services(tmp_path, keys, seconds):
     system = described(tmp_path, keys)
@@ -40,6 +41,7 @@ def test_a_program_without_a_known_port_may_still_be_starting(tmp_path):
     assert "must listen on all addresses" in system.hint_for_silence("n1", [80])
 
 
+@pytest.mark.slow
 def test_the_copy_of_a_compose_file_has_no_passwords(tmp_path):
     compose = """
 services:

@@ -23,6 +23,7 @@ WRITE = {
 MISSING = [{"status": 404}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("missing", "value", "status_by_method", "outcome"),
     [

@@ -20,6 +20,7 @@ def load(directory, db, **keys):
     return parse_campaign({"systems": "shop.yaml"}, directory / "plan.yaml")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("db", "keys"),
     [
@@ -34,6 +35,7 @@ def test_a_flow_with_something_to_observe_is_accepted(tmp_path, db, keys):
     assert [case.workload.name for case in load(tmp_path, db, **keys)] == ["flows"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("db", "keys", "problem"),
     [

@@ -83,7 +83,7 @@ def test_a_url_is_stored_without_its_password(given, stored, password):
     assert password is None or password not in repr(parse_url(stored))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=100, deadline=None)
 @given(st.text("@/:#?%&=,[] 1zé", min_size=1, max_size=12))
 def test_special_characters_in_a_password_work_with_and_without_encoding(password):
@@ -160,6 +160,7 @@ def campaign(tmp_path, text):
     return load_campaign(tmp_path / "c.yaml")
 
 
+@pytest.mark.slow
 def test_a_campaign_takes_the_url_from_the_environment(tmp_path, monkeypatch):
     monkeypatch.setenv("SHOP_URL", "mysql://app:SECRET@db/shop")
     (case,) = campaign(tmp_path, "systems: {$SHOP_URL: {isolation: READ-COMMITTED}}")
@@ -174,6 +175,7 @@ def test_a_campaign_takes_the_url_from_the_environment(tmp_path, monkeypatch):
 URL = "postgresql://app:SECRET@db/shop"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -319,6 +321,7 @@ def test_a_file_that_is_not_a_database_is_rejected_unchanged(tmp_path):
     assert [file.read_text() for file in tmp_path.iterdir()] == ["some text\n" * 20]
 
 
+@pytest.mark.slow
 def test_only_accepts_the_url_as_the_campaign_spells_it(tmp_path):
     cases = campaign(tmp_path, f"systems: ['{URL}', '{URL}2']")
     assert matching_cases(cases, URL, "--only") == cases[:1]
@@ -330,6 +333,7 @@ def test_only_accepts_the_url_as_the_campaign_spells_it(tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["", "run", "explore", "replay", "up", "check-client", "check", "isolation x"])
 def test_a_url_in_the_wrong_place_is_not_echoed(command, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -338,6 +342,7 @@ def test_a_url_in_the_wrong_place_is_not_echoed(command, tmp_path, monkeypatch):
     assert "SECRET" not in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("given", [URL, [URL], {"systems": {URL}}, {"systems": URL, "workloads": "register"}])
 def test_a_url_that_a_python_program_passes_as_a_campaign_is_not_echoed(given):
     with pytest.raises(BadInput) as error:
@@ -345,6 +350,7 @@ def test_a_url_that_a_python_program_passes_as_a_campaign_is_not_echoed(given):
     assert "SECRET" not in printed(error)
 
 
+@pytest.mark.slow
 def test_invalid_options_of_a_cluster_do_not_echo_its_url():
     with pytest.raises(BadInput) as error:
         rashomon.cluster(URL, options={"isolation": "none"})
@@ -356,6 +362,7 @@ def test_addresses_are_not_mistaken_for_passwords():
     assert redact_input(text) == text
 
 
+@pytest.mark.slow
 def test_a_run_from_someone_else_does_not_choose_the_database(tmp_path):
     (case,) = campaign(tmp_path, "systems: sqlite:///theirs.db")
     case.save(tmp_path / "run.yaml")

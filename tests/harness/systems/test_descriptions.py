@@ -51,6 +51,7 @@ def test_no_program_that_a_replica_runs_is_configured_to_skip_syncs(path: Path) 
     assert "no-sync" not in str(yaml.safe_load(path.read_text("utf-8"))["run"])
 
 
+@pytest.mark.slow
 def test_patroni_syncs_new_data_directories_and_rewrites_its_access_rules(tmp_path: Path) -> None:
     """Patroni runs `initdb` and `pg_basebackup` after `prepare`, and never syncs `pg_hba.conf`."""
     variables = {"PATH": os.environ["PATH"], "ME": "n1", "synchronous": "false"}

@@ -385,6 +385,7 @@ def keys_of(annotation: Any) -> set[str]:
     return set().union(*map(keys_of, get_args(annotation)))
 
 
+@pytest.mark.slow
 def test_the_examples_have_every_key() -> None:
     examples = [start | CLIENTS["client"] for start in STARTS.values()] + [STARTS["run"] | OPTIONAL | {"http": HTTP}]
     examples += [STARTS["run"] | keys for keys in DEPENDENT] + [MONITORED | CLIENTS["http"]]
@@ -398,7 +399,7 @@ def test_the_examples_have_every_key() -> None:
     assert keys_of(Description) - covered == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("client", CLIENTS)
 @pytest.mark.parametrize("start", STARTS)
 def test_no_key_is_silently_ignored(start: str, client: str, descriptions: Descriptions) -> None:
@@ -414,7 +415,7 @@ def test_no_key_is_silently_ignored(start: str, client: str, descriptions: Descr
     assert ignored == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
     data = STARTS["compose"] | {"http": HTTP}
     assert descriptions.load(data) is not None
@@ -432,7 +433,7 @@ def test_no_key_of_sql_is_silently_ignored(descriptions: Descriptions) -> None:
     assert descriptions.silently_ignored(data, paths_in(data, "sql")) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_key_of_command_is_silently_ignored(descriptions: Descriptions, tmp_path, monkeypatch) -> None:
     (tmp_path / "kv").touch(mode=0o755)  # without `image_of`, the program has to be installed
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
@@ -446,6 +447,7 @@ def test_no_key_of_command_is_silently_ignored(descriptions: Descriptions, tmp_p
     assert descriptions.load(STARTS["compose"] | {"command": COMMAND | COMMAND_WITHOUT_PROMPT}) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", DEPENDENT)
 def test_no_dependent_key_is_silently_ignored(keys: dict[str, Any], descriptions: Descriptions) -> None:
     data = STARTS["run"] | keys
@@ -453,6 +455,7 @@ def test_no_dependent_key_is_silently_ignored(keys: dict[str, Any], descriptions
     assert descriptions.silently_ignored(data, paths_in(data, "maintenance", "search_options", "rejoin")) == []
 
 
+@pytest.mark.slow
 def test_a_monitor_gets_no_clients(descriptions: Descriptions) -> None:
     system = descriptions.load(MONITORED | CLIENTS["http"])
     assert system is not None
@@ -461,6 +464,7 @@ def test_a_monitor_gets_no_clients(descriptions: Descriptions) -> None:
         assert Description.model_validate(MONITORED | CLIENTS["http"] | wrong).problem_of_lists(2)
 
 
+@pytest.mark.slow
 def test_a_key_without_effect_is_explained(descriptions: Descriptions) -> None:
     http = CLIENTS["http"]["http"]
     known = {"pairs": [["pay"]], "by": ["kill"], "damage": ["sum"], "reason": "known"}
@@ -493,6 +497,7 @@ def test_a_key_without_effect_is_explained(descriptions: Descriptions) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_key_without_effect_stops_a_new_test_but_not_the_reading_of_a_stored_run(tmp_path: Path) -> None:
     path, http = tmp_path / "store.yaml", {"port": 80, "operations": OPERATIONS | {"write": WRITE}}
     path.write_text(json.dumps(STARTS["run"] | {"http": http, "converges": False, "cache_seconds": 1.0}))
@@ -527,6 +532,7 @@ def misnamed_cas(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     return str(tmp_path / "store.yaml")
 
 
+@pytest.mark.slow
 def test_an_operation_of_no_workload_is_rejected_unless_it_is_a_method(misnamed_cas: str, caplog) -> None:
     sentence = "`compare_and_set` is never sent, because no workload has such an operation: rename it if it means `cas`"
     is_method = "client.py" in Path(misnamed_cas).read_text()
@@ -541,6 +547,7 @@ class OwnWorkload(Register):
     """A custom workload, which may send any operation."""
 
 
+@pytest.mark.slow
 def test_a_custom_workload_may_use_any_operation(misnamed_cas: str, caplog: pytest.LogCaptureFixture) -> None:
     parse_campaign({"systems": misnamed_cas, "workloads": ["register", f"{__name__}:OwnWorkload"]}, Path("test.yaml"))
     assert caplog.messages == []
@@ -551,12 +558,14 @@ def not_tested(system: str, *sent: str) -> list[str]:
     return describe_unsent_operations(spec, make_system(spec.system.name, spec.system.options), sent)
 
 
+@pytest.mark.slow
 def test_operations_that_a_run_never_sent_are_not_tested(misnamed_cas: str) -> None:
     assert not_tested(misnamed_cas, "read", "write") == snapshot(
         ["`compare_and_set`", "`delete`; add `delete: 1` to the workload's options"]
     )
 
 
+@pytest.mark.slow
 def test_the_operations_of_a_builtin_system_for_other_workloads_are_not_listed() -> None:
     assert not_tested("etcd", "read", "write", "delete") == ["`cas`"]
 

@@ -41,10 +41,12 @@ def case_of(directory: Path, campaign: str, description: str = ADDRESSES, read: 
     return case
 
 
+@pytest.mark.slow
 def test_there_are_as_many_replicas_as_addresses(tmp_path: Path) -> None:
     assert case_of(tmp_path, "").replicas == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault",
     [
@@ -56,6 +58,7 @@ def test_links_with_clients_can_be_impaired(tmp_path: Path, fault: str) -> None:
     case_of(tmp_path, f"faults: {{{fault}}}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("campaign", "sentence"),
     [
@@ -78,6 +81,7 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
     assert sentence in wording(str(error.value))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("description", "read", "sentence"),
     [
@@ -172,6 +176,7 @@ def test_a_description_that_contradicts_itself_is_rejected(
     assert sentence in wording(str(error.value))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("functions", "workload"),
     [("read", "counter"), ("read contains remove", "set"), ("write read", "register")],
@@ -186,12 +191,14 @@ def test_the_usual_workload_is_one_that_the_client_can_serve(tmp_path: Path, fun
     assert case.workload.name == workload
 
 
+@pytest.mark.slow
 def test_a_description_is_no_campaign(tmp_path: Path) -> None:
     case_of(tmp_path, "")
     with pytest.raises(BadInput, check=message_contains(snapshot("this file describes a system"))):
         load_campaign(tmp_path / "mine.yaml")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["up", "check-client"])
 @pytest.mark.parametrize("file", ["campaign.yaml", "none.yaml"])
 def test_commands_reject_a_file_that_is_not_a_description(tmp_path: Path, command: str, file: str) -> None:
@@ -203,6 +210,7 @@ def test_commands_reject_a_file_that_is_not_a_description(tmp_path: Path, comman
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "run",
     [
@@ -232,6 +240,7 @@ def class_case(directory: Path, code: str, campaign: str = "", description: str 
 WALLET = "class Wallet:\n    def connect(self, host, timeout): pass\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "more", "sentence"),
     [
@@ -287,6 +296,7 @@ def test_a_class_that_clients_cannot_use_is_rejected(tmp_path: Path, code: str, 
     assert sentence in wording(str(error.value))
 
 
+@pytest.mark.slow
 def test_a_leader_is_found_only_by_its_role(tmp_path: Path) -> None:
     code = WALLET + "    def read(self, key): pass\n    def write(self, key, value): pass\n"
     with pytest.raises(BadInput, check=message_matches(snapshot(r"mine.yaml:3: `leader_role` needs a method `role`"))):
@@ -297,6 +307,7 @@ def test_a_leader_is_found_only_by_its_role(tmp_path: Path) -> None:
 OPERATIONS = "    def read(self, key): pass\n    def write(self, key, value): pass\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [
@@ -326,6 +337,7 @@ def test_a_class_that_may_be_right_is_accepted(tmp_path: Path, code: str) -> Non
     assert class_case(tmp_path, code).workload.name == "register"
 
 
+@pytest.mark.slow
 def test_final_reads_skip_methods_that_the_class_lacks(tmp_path: Path) -> None:
     workload = class_case(tmp_path, WALLET + "    def append(self, key, value): pass\n").workload
     assert (workload.name, workload.options["read"], workload.options["final_reads_per_key"]) == ("log", 0, 0)
@@ -385,7 +397,7 @@ def system_with_headers(directory: Path, text: str = HEADERS) -> ExternalSystem:
     return system
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_requests_have_headers_options_and_results_of_statuses(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
     system = system_with_headers(tmp_path)
     assert "correct horse" not in " ".join(system.client_command)
@@ -420,6 +432,7 @@ def served() -> Iterator[int]:
             server.shutdown()
 
 
+@pytest.mark.slow
 def test_the_requests_of_the_manual_are_a_description(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
     description = example("how-to/describe-a-service.md", "api.yaml")
     (tmp_path / "mine.yaml").write_text(description)
@@ -428,6 +441,7 @@ def test_the_requests_of_the_manual_are_a_description(tmp_path: Path, secret: py
     assert case.workload.options["cas"] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("title", "workload"), [("bodies.yaml", "register"), ("orders.yaml", "records")])
 def test_the_other_descriptions_of_the_manual_get_their_workloads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, title: str, workload: str
@@ -451,6 +465,7 @@ def wait_until_closed(client: HttpOperations) -> None:
     raise AssertionError("the service keeps the connection open")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "value", "sentence"),
     [

@@ -39,6 +39,7 @@ def parse(kind: type[HTTPResponse], data: bytes, method: str, has_headers: bool)
             return repr(error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("head", HEADS)
 @pytest.mark.parametrize(
     ("kind", "method", "has_headers"),

@@ -13,6 +13,8 @@ from rashomon.checking.history.operation_errors import OperationError
 from rashomon.harness.systems.executables import http_connection
 from tests.support.http_service import call, described, service, session_of
 
+pytestmark = pytest.mark.slow
+
 NOTES = """
 not_done: [308]
 operations:
@@ -85,7 +87,7 @@ def test_an_unusable_response_is_blamed_on_the_description(send, monkeypatch, bo
     assert (error.message, error.place, error.is_mistake) == (message, "the description", True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("start", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: "], ids=["body", "header"])
 def test_an_endless_response_ends_at_the_timeout(send, start):
     def handle(request):

@@ -94,6 +94,7 @@ def connect(tmp_path):
         yield connect
 
 
+@pytest.mark.slow
 def test_clients_share_a_login_and_repeat_it_after_a_401(connect):
     first, second = connect(TOKENS), connect(TOKENS)
     assert call(first, "create", "a") == call(second, "create", "b") == {"ok": None}
@@ -105,6 +106,7 @@ def test_clients_share_a_login_and_repeat_it_after_a_401(connect):
     assert redact.redact("token-number-1 and token-number-2") == "*** and ***"
 
 
+@pytest.mark.slow
 def test_a_value_that_nothing_has_saved_yet_is_explained(connect):
     session = connect(
         'operations: {create: {request: POST /notes, body: ["{value}", "{clock}"], save: {clock: clock}}}'
@@ -120,6 +122,7 @@ def test_a_401_after_a_fresh_login_is_not_repeated(connect):
     assert connect.paths() == ["/login", "/notes"]
 
 
+@pytest.mark.slow
 def test_a_form_login_with_a_csrf_token_and_cookies(connect):
     assert call(connect(COOKIES), "create", "x&y") == {"ok": None}
     _, (_, _, login, login_headers), (_, _, note, headers) = connect.requests
@@ -139,12 +142,14 @@ def test_a_lost_session_is_no_acknowledgment_and_is_replaced(connect, refusal):
     assert connect.paths().count("/notes") == 3
 
 
+@pytest.mark.slow
 def test_operations_without_a_login_send_no_cookies(connect):
     session = connect("operations: {look: {request: GET /login}}")
     assert call(session, "look") == call(session, "look") == {"ok": None}
     assert "Cookie" not in connect.requests[1][3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "error"),
     [
@@ -167,6 +172,7 @@ def test_a_failed_login_sends_nothing_and_reveals_no_secret(connect, old, new, e
     assert connect.paths() == ["/login"]
 
 
+@pytest.mark.slow
 def test_steps_share_values_but_not_credentials(connect):
     sessions = [connect(TOKENS, options={"unique": "from-option"}) for _ in range(2)]
     saved = SavedValues(connect.http, {"unique": "u1", "name": "a/b"})
@@ -195,6 +201,7 @@ def test_steps_share_values_but_not_credentials(connect):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [
@@ -276,6 +283,7 @@ operations:
 """
 
 
+@pytest.mark.slow
 def test_read_back_uses_the_id_in_its_value_and_not_the_latest(connect):
     session = connect(READ_BACK % ("note", "{note}"))
     connect.application.user_by_token = {"Host": "anyone"}  # every request has this header
@@ -284,6 +292,7 @@ def test_read_back_uses_the_id_in_its_value_and_not_the_latest(connect):
     assert connect.paths() == ["/notes", "/notes/5"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [("note", "latest"), ("token", "{token}")])
 def test_read_back_needs_an_id_that_may_be_stored(tmp_path, names):
     with pytest.raises(BadInput, match="must use an ID that 'create' saves"):

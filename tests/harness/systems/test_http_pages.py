@@ -43,6 +43,7 @@ def by_offset(request, query):
     request.respond(200, body, *links)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "next_page",
     [
@@ -57,6 +58,7 @@ def test_links_and_cursors_are_followed(tmp_path, next_page):
     assert listed(tmp_path, by_offset, "?size=2", next_page) == {"ok": list("abcddef")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "end"), [(0, "empty"), (1, "missing"), (1, "repeated")])
 def test_page_numbers_count_from_that_of_the_request(tmp_path, first, end):
     def handle(request, query):
@@ -68,6 +70,7 @@ def test_page_numbers_count_from_that_of_the_request(tmp_path, first, end):
     assert listed(tmp_path, handle, f"?p[n]={first}&x", '{page: "p[n]"}') == {"ok": list("abcddef")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("has_ids", "values"), [(True, "abc"), (False, "abbc")])
 def test_a_record_with_an_id_on_two_pages_is_no_duplicate(tmp_path, has_ids, values):
     def handle(request, query):
@@ -88,6 +91,7 @@ def endless(request, query):
     request.respond(200, {"rows": [{"text": query["page"]}], "url": "/notes?page=2"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("next_page", "message"),
     [
@@ -101,7 +105,7 @@ def test_pages_that_never_end(tmp_path, monkeypatch, next_page, message):
     assert (error.message, error.is_mistake) == (message, True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_too_many_pages_for_the_timeout_are_not_blamed_on_the_service(tmp_path):
     def handle(request, query):
         time.sleep(0.01)
@@ -111,6 +115,7 @@ def test_too_many_pages_for_the_timeout_are_not_blamed_on_the_service(tmp_path):
     assert error.is_mistake and "raise `clients.timeout_seconds`" in error.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("next_page", "sentence"),
     [

@@ -81,6 +81,7 @@ def send(start):
     return send
 
 
+@pytest.mark.slow
 def test_values_are_not_retyped(send):
     words = ["19:30", "01234", "NO", "0x1F", "+4930", "2026-01-02", "2026-01-02T03:04:05.000Z", "2026-13-01", ".inf"]
     typed = ", ".join(words)
@@ -91,11 +92,13 @@ def test_values_are_not_retyped(send):
     assert json.loads(sent.body) == {"1": words, "b": [-1, 0.5, True, False, None, "2", 16]}
 
 
+@pytest.mark.slow
 def test_names_have_placeholders_but_no_variables(send):
     assert parse_qsl(send('form: {"ctl$row[{id}]": $$HOME $5 $$}').body.decode()) == [("ctl$row[7]", "$HOME $5 $$")]
     assert json.loads(send('body: {"{id}": {"$a{id}": "{id}"}}').body) == {"7": {"$a7": 7}}
 
 
+@pytest.mark.slow
 def test_the_type_follows_the_body(send):
     assert "Content-Type" not in send("").headers
     assert send("body: {}").headers["Content-Type"] == "application/json"
@@ -138,6 +141,7 @@ def test_multipart_forms(send, tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "problem"),
     [
@@ -157,6 +161,7 @@ def test_a_wrong_request_is_rejected(tmp_path, keys, problem):
     assert problem in str(error.value)
 
 
+@pytest.mark.slow
 def test_a_path_can_begin_with_a_saved_url(send):
     assert send("", line="POST {url}").path == "/a%20b/7/?v=1"
     assert send("", line="POST /{url}/pay?n={id}").path == "/a%20b/7/pay?v=1&n=7"
@@ -183,7 +188,7 @@ def test_secrets_in_a_url_are_redacted():
     assert redact_url(url) == "https://***@shop/x;jsessionid=***?code=***&page=3&next=***#access_token=***"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_https_with_a_self_signed_certificate(start, tmp_path, version):
     def handle(request):
@@ -201,7 +206,7 @@ def test_https_with_a_self_signed_certificate(start, tmp_path, version):
     assert names == {"shop.example"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("address", "headers", "is_trusted", "is_sent"),
     [
@@ -229,7 +234,7 @@ def test_a_running_server_gets_no_request_without_a_trusted_certificate(
     assert (bool(server.requests), "SSL_CERT_FILE" in connected) == (is_sent, not is_sent)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_https_is_suggested_and_has_the_same_deadline(tmp_path, monkeypatch):
     def endless(request):
         request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
@@ -311,6 +316,7 @@ def test_a_session_can_expire_at_any_step(start, lifetime, refusal):
     assert application.executed == ["/new", "/act", "/show"] * 5
 
 
+@pytest.mark.slow
 def test_an_action_that_always_leads_to_the_login_is_sent_once(start):
     application = ExpiringSessions(100, ())
     new_trial, _ = start(flow("request: POST /leave", LOGIN), application)

@@ -35,6 +35,7 @@ def send(directory, http, f, status, body, value=None):
         return exchange(session, {"f": f, "key": "k5.0", "value": value}), server.requests[0][2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("f", "status", "body", "expected"),
     [
@@ -58,6 +59,7 @@ def test_the_body_decides_the_outcome(tmp_path, f, status, body, expected):
     assert outcome == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [5, "5", "text", "", 2.5, [1, "2"], '"quoted"'])
 def test_every_value_comes_back_from_a_store_of_strings(tmp_path, value):
     http = """
@@ -71,6 +73,7 @@ def test_every_value_comes_back_from_a_store_of_strings(tmp_path, value):
     assert send(tmp_path, http, "read", 200, stored)[0] == {"ok": value}
 
 
+@pytest.mark.slow
 def test_a_value_within_a_longer_string(tmp_path):
     http = """
         operations:
@@ -87,6 +90,7 @@ def test_a_value_within_a_longer_string(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_each_replica_can_have_a_port(tmp_path):
     system = described(tmp_path, ENVELOPE, [8001, 8002])
     options = json.loads(system.client_command[-1])
@@ -121,6 +125,7 @@ operations:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("f", "status", "body", "expected"),
     [
@@ -153,6 +158,7 @@ def test_a_learned_description_marks_a_response_of_a_new_form(tmp_path, f, statu
             assert (outcome.type, still_new) == (kind, {})
 
 
+@pytest.mark.slow
 def test_a_status_in_results_is_no_refusal_by_itself(tmp_path):
     http = """
         refused: [{status: 404}, {text: not leader}]
@@ -162,6 +168,7 @@ def test_a_status_in_results_is_no_refusal_by_itself(tmp_path):
     assert "info" in send(tmp_path, http, "read", 404, b"not leader")[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("acknowledgment", "refused_read", "f", "body", "read_as"),
     [

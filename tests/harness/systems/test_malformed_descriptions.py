@@ -48,6 +48,7 @@ def test_compose_with_a_user(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_compose_file_that_does_not_exist(tmp_path: Path) -> None:
     assert error_of(tmp_path, "compose: compose.yaml", "replicas: [a]", HTTP) == snapshot(
         "store.yaml:1: there is no compose file compose.yaml"

@@ -32,6 +32,7 @@ def describe(directory, keys):
     return directory / "store.yaml"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keys",
     [
@@ -47,6 +48,7 @@ def test_each_replica_has_one_role(tmp_path, keys):
     assert list(filter(system.is_backend, replicas)) == ["n2", "n3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "campaign", "message"),
     [
@@ -82,6 +84,7 @@ def routed_cluster(replicas=4):
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["one", "minority", "majority", "leader", "follower", "all", "n4"])
 def test_only_all_and_its_name_select_a_router(target):
     chosen = {
@@ -91,6 +94,7 @@ def test_only_all_and_its_name_select_a_router(target):
     assert candidates_of("one", routed_cluster(), ["n3", "n4"]) == ["n3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "shape", ["halves", "random-halves", "minority-third", "bridge", "ring", "isolate", "one-way", "partial"]
 )
@@ -102,7 +106,7 @@ def test_no_partition_cuts_a_router_off_from_all_backends(shape, replicas):
         assert links and {end for link in links if cluster.routers[0] in link for end in link} < {*cluster.replicas}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("keys", "router"), [(LINES, "n4"), ({"kinds": KINDS, "routers": ["pool"]}, "pool")])
 def test_the_opening_of_a_search_kills_the_router(tmp_path, keys, router):
     runs = play(search_of(describe(tmp_path, keys)), lambda case: VALID, 15)

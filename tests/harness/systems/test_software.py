@@ -57,6 +57,7 @@ def test_doctor_gives_the_same_advice_for_drivers_without_requiring_them(bare_ma
     assert drivers.detail.endswith("'psycopg[binary]' 'PyMySQL[rsa]'")
 
 
+@pytest.mark.slow
 def test_built_in_protocols_need_nothing(bare_machine):
     check_requirements(
         parse_campaign({"systems": ["raft", "partitioned", "cached"], "workloads": "bank"}, Path("c.yaml"))
@@ -114,6 +115,7 @@ def installed_by_script(system):
     return names - {"python3-venv"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", sorted(path.stem for path in BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")))
 def test_the_advice_installs_what_the_script_installs(bare_machine, system):
     assert system in PROGRAMS_BY_SYSTEM

@@ -134,6 +134,7 @@ def reads_from_each_key():
     return [[["r", key, None] for key in (first, *keys)] for first in keys]
 
 
+@pytest.mark.slow
 def test_some_transactions_read_several_keys_in_one_statement(sqlite_session):
     for reads in reads_from_each_key():
         done = sqlite_session.transaction(reads)
@@ -151,12 +152,14 @@ def test_a_proof_shows_the_statements_that_were_sent(sqlite_session):
         assert script_of("postgresql", sqlite_session.options, {"value": steps, "type": "ok"})[1:] == sent[1:]
 
 
+@pytest.mark.slow
 def test_a_program_gets_each_read_executed_before_it_sends_the_next_step(sqlite_session):
     for reads in reads_from_each_key():
         sqlite_session.transaction(iter(reads))
     assert not any("UNION" in statement for statement in sqlite_session.sent)
 
 
+@pytest.mark.slow
 def test_the_trial_has_every_form_of_statement_that_transactions_send(sqlite_session):
     def forms(statements):  # a joint read counts as one form, however many keys it has
         plain = (re.sub(r"'[^']*'|rashomon_\w+", "?", statement) for statement in statements)
@@ -277,6 +280,7 @@ def describe(directory, sql=None, **keys):
     return directory / "store.yaml"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sql", "advice"),
     [
@@ -297,6 +301,7 @@ def test_secrets_and_settings_without_effect_are_rejected(tmp_path, sql, advice)
     assert "hunter2" not in str(error.value)
 
 
+@pytest.mark.slow
 def test_other_settings_with_similar_names_are_accepted(tmp_path):
     load_external_system(str(describe(tmp_path, {"sessions": ["SET transaction_timeout = 100"]})))
     sessions = ["SET LOCAL innodb_snapshot_isolation = ON", "SET tidb_skip_isolation_level_check = 1"]
@@ -345,6 +350,7 @@ def test_a_wrong_password_stops_the_start_early(tmp_path, keys, seconds):
     assert replicas.now < seconds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "error_at",
     [
@@ -358,6 +364,7 @@ def test_a_login_may_be_rejected_while_the_cluster_starts(tmp_path, error_at):
     Replicas(error_at).prepare(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "advice"), [("require_tables", "`sql.after_create`"), ("try_statements", "`lookup` and `upsert`")]
 )
@@ -368,7 +375,7 @@ def test_a_cluster_that_cannot_take_the_workload_names_the_key(tmp_path, functio
         replicas.prepare(tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_opens_with_all_levels_under_mild_latency(tmp_path):
     search = search_of(describe(tmp_path))
     case = search.case_of(search.next_trial())
@@ -382,7 +389,7 @@ def test_a_search_opens_with_all_levels_under_mild_latency(tmp_path):
     assert levels == {frozenset([level]) for level in LEVELS}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_one_level_and_reads_on_the_primary_alone(tmp_path):
     search = search_of(describe(tmp_path, {"standby_reads": False}, options={"isolation": "READ COMMITTED"}))
     case = search.case_of(search.next_trial())

@@ -66,6 +66,7 @@ def test_a_replica_gets_the_options_but_not_the_variables_of_scripts() -> None:
     assert programs.environment == {"PYTHONDONTWRITEBYTECODE": "1", "size": "3"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "lines",
     [
@@ -101,6 +102,7 @@ def test_lines_continue_one_shell(lines: list[str]) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "is_marked"),
     [("exec 3</dev/null", True), ("exec {fd}</dev/null", True), ("exec >&2; : 3</dev/null", False)],
@@ -111,11 +113,13 @@ def test_a_descriptor_that_stays_open_is_noticed(line: str, is_marked: bool) -> 
     assert script.has_mark("open descriptor") == is_marked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["false", "./missing &", "(sleep 0.1; false) &\nJOB=$!", "set -e; false; true"])
 def test_a_line_that_fails_has_an_exit_code(line: str) -> None:
     assert subprocess.run(LineScript(Path.cwd(), 0).write(line, saves_state=True), check=False).returncode
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "commands"),
     [
@@ -133,6 +137,7 @@ def test_a_line_is_split_into_its_commands(line: str, commands: list[str]) -> No
     assert [command.text.strip() for command in commands_of(line)] == commands
 
 
+@pytest.mark.slow
 def test_commands_are_left_out_of_a_nested_shell() -> None:
     line = "rm a;sh -c 'rm b&&./kv'"
     assert without(line, list(commands_of(line)[:2])) == " true ;sh -c ' true &&./kv'"
@@ -149,6 +154,7 @@ def test_an_env_file_is_read_without_running_it() -> None:
     assert read_env_file(Path(".env")) == {"A": "a b", "B": "$A #", "C": "a b\na b\n2", "D": "$(rm x)#$Unset", "E": ""}
 
 
+@pytest.mark.slow
 def test_lines_get_the_variables_of_an_env_file_only_if_the_description_names_it() -> None:
     Path(".env").write_text("size=1\nKV_TOKEN=from-the-env-file")
     place = Place("n1", "n1", 0, 0, Path("n1"))
@@ -174,6 +180,7 @@ def test_a_replica_with_other_ports_gets_the_nearest_counterpart() -> None:
     assert counterpart(8001, [6201, 8001], [6203]) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "message"),
     [
@@ -203,6 +210,7 @@ def test_data_paths_need_start_lines() -> None:
         load_external_system("kv.yaml")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "message"),
     [

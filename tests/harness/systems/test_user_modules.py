@@ -1,8 +1,11 @@
 """The source files that a replica in a container gets for a user's classes."""
 
+import pytest
+
 from rashomon.harness.systems.user_modules import user_modules
 
 
+@pytest.mark.slow
 def test_a_class_brings_the_modules_that_it_may_import(tmp_path, monkeypatch):
     sources = {
         "own_protocols/__init__.py": "",

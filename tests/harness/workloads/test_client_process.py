@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Any
 
+import pytest
 from inline_snapshot import snapshot
 
 from rashomon.checking.history.events import Event
@@ -161,6 +162,7 @@ def test_clients_that_cannot_connect_wait_longer_each_time_and_not_together() ->
     assert selectors[0].delay_seconds() <= 0.25, "a replica that rejects requests is reachable"
 
 
+@pytest.mark.slow
 def test_recovery_is_noticed_soon_by_clients_that_could_not_connect() -> None:
     def service(request: Send) -> tuple[float, Outcome]:
         return (0.001, Outcome.fail("cannot connect: refused")) if world.seconds < 6.0 else ok(request)
@@ -185,6 +187,7 @@ def test_the_commonest_error_since_the_healing_is_counted() -> None:
     assert outcomes.most_common_error() == snapshot("2 of 3 operations ended with: refused")
 
 
+@pytest.mark.slow
 def test_clients_keep_their_rate_in_virtual_time() -> None:
     world = World(ok)
     world.run(world.clients)
@@ -196,6 +199,7 @@ def test_clients_keep_their_rate_in_virtual_time() -> None:
         assert 14 <= sum(second <= time < second + 1 for time in begun) <= 26
 
 
+@pytest.mark.slow
 def test_the_same_seed_makes_the_same_history() -> None:
     world, other = (World(moody(7)) for _ in range(2))
     world.run(world.clients)
@@ -233,6 +237,7 @@ def test_clients_follow_the_leader_that_the_harness_knows() -> None:
     assert {event["replica"] for event in world.events[before:]} == {"n3"}
 
 
+@pytest.mark.slow
 def test_clients_find_the_leader_of_their_key_among_several() -> None:
     def service(request: Send) -> tuple[float, Outcome]:
         keeper = "n1" if sum(map(ord, request.operation["key"])) % 2 else "n3"
@@ -263,6 +268,7 @@ def test_clients_end_when_the_history_is_closed() -> None:
     assert world.seconds < 1.0, "no client continues"
 
 
+@pytest.mark.slow
 def test_final_reads_share_the_keys_and_count_the_unread_keys() -> None:
     world = World(ok)
     world.run(world.clients)
@@ -308,6 +314,7 @@ def test_a_pinned_client_leaves_its_replica_only_while_the_replica_is_not_a_memb
     assert selector.replica == "n1"
 
 
+@pytest.mark.slow
 def test_a_pinned_client_resends_a_change_to_the_next_replicas_and_a_later_refusal_proves_nothing() -> None:
     def service(request: Send) -> tuple[float, Outcome]:
         return 0.01, Outcome.info("no response") if request.replica == "n1" else Outcome.fail("refused")

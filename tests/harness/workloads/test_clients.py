@@ -87,6 +87,7 @@ def events_of(history: HistoryWriter) -> list[Event]:
 # One attempt: what came of it
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "outcome", "executed"),
     [
@@ -116,12 +117,14 @@ def test_only_a_definite_response_gives_a_definite_outcome(
     assert (response.error is None) == (outcome == "ok")
 
 
+@pytest.mark.slow
 def test_a_refused_connection_is_a_definite_failure(service: FakeService, session: Connections) -> None:
     service.refuse("n1")
     response = session.send("n1", WRITE, RequestId("p0", 0))
     assert response == Outcome.fail("connection refused")
 
 
+@pytest.mark.slow
 def test_a_closed_connection_is_opened_again(service: FakeService, session: Connections) -> None:
     assert session.send("n1", WRITE, RequestId("p0", 0)).type == "ok"
     service.refuse("n1")
@@ -131,6 +134,7 @@ def test_a_closed_connection_is_opened_again(service: FakeService, session: Conn
     assert service.requests_of("p0") == [("n1", 0), ("n1", 2)]
 
 
+@pytest.mark.slow
 def test_connections_are_kept(service: FakeService, session: Connections, monkeypatch: pytest.MonkeyPatch) -> None:
     made = []
     really_connect = socket.socket.connect
@@ -141,6 +145,7 @@ def test_connections_are_kept(service: FakeService, session: Connections, monkey
     assert len(made) == 2
 
 
+@pytest.mark.slow
 def test_a_request_carries_what_a_replica_must_know(service: FakeService, session: Connections) -> None:
     session.send("n2", WRITE, RequestId("p7", 4))
     ((replica, body),) = service.received
@@ -149,6 +154,7 @@ def test_a_request_carries_what_a_replica_must_know(service: FakeService, sessio
     assert body == {"run": "run", "client": "p7", "sequence": 4, "operation": WRITE, "timeout_seconds": 0.3}
 
 
+@pytest.mark.slow
 def test_proxies_in_the_environment_are_ignored(service: FakeService, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:9")
     monkeypatch.setenv("http_proxy", "http://127.0.0.1:9")
@@ -157,7 +163,7 @@ def test_proxies_in_the_environment_are_ignored(service: FakeService, monkeypatc
     session.close()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_request_has_the_full_timeout(service: FakeService, session: Connections) -> None:
     """Time used by the previous request on a connection does not shorten the timeout of the next request."""
     service.modes["n1"] = "slow"
@@ -165,6 +171,7 @@ def test_every_request_has_the_full_timeout(service: FakeService, session: Conne
     assert [session.send("n1", WRITE, RequestId("p0", sequence)).type for sequence in range(3)] == ["ok"] * 3
 
 
+@pytest.mark.slow
 def test_a_duplicate_response_is_not_taken_for_the_next_response(service: FakeService, session: Connections) -> None:
     """Otherwise every later operation on the connection would get the result of its predecessor."""
     session.send("n1", WRITE, RequestId("p0", 0))
@@ -174,6 +181,7 @@ def test_a_duplicate_response_is_not_taken_for_the_next_response(service: FakeSe
     assert session.send("n1", read, RequestId("p0", 2)) == Outcome.ok(1), "on a new connection"
 
 
+@pytest.mark.slow
 def test_a_response_to_an_earlier_attempt_is_not_matched_to_a_later_attempt(
     service: FakeService, session: Connections
 ) -> None:
@@ -202,6 +210,7 @@ def perform(
     )
 
 
+@pytest.mark.slow
 def test_a_hint_is_followed_with_the_same_id(service: FakeService) -> None:
     service.leader = "n3"
     outcome, replica, attempts, _ = perform(service)
@@ -209,12 +218,14 @@ def test_a_hint_is_followed_with_the_same_id(service: FakeService) -> None:
     assert service.requests_of("p5") == [("n1", 8), ("n3", 8)]
 
 
+@pytest.mark.slow
 def test_a_refused_connection_leads_to_the_next_replica(service: FakeService) -> None:
     service.refuse("n1")
     outcome, replica, attempts, _ = perform(service)
     assert (outcome.type, replica, attempts) == ("ok", "n2", 2)
 
 
+@pytest.mark.slow
 def test_in_a_burst_a_client_leaves_its_replica_only_for_a_leader_that_is_named(service: FakeService) -> None:
     selector = ReplicaSelector(service.replicas, 0, True, random.Random(1))
     selector.is_sticky = lambda: True
@@ -233,6 +244,7 @@ def test_in_a_burst_a_client_leaves_its_replica_only_for_a_leader_that_is_named(
     assert leaders.replica == "n2"
 
 
+@pytest.mark.slow
 def test_a_hint_to_an_unknown_replica_is_ignored(service: FakeService) -> None:
     selector = ReplicaSelector(service.replicas, 0, True, random.Random(1))
     selector.record(Outcome.fail("no", leader="n9"))
@@ -241,6 +253,7 @@ def test_a_hint_to_an_unknown_replica_is_ignored(service: FakeService) -> None:
     assert selector.replica == "n3"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_an_operation_fails_if_every_attempt_fails(service: FakeService) -> None:
     service.modes.update(dict.fromkeys(service.replicas, "fail"))
@@ -250,6 +263,7 @@ def test_an_operation_fails_if_every_attempt_fails(service: FakeService) -> None
     assert perform(service)[0].type == "fail"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 @pytest.mark.parametrize("mode", ["hang", "hang before", "close", "close before", "info", "garbage"])
 def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService, mode: str) -> None:
@@ -260,6 +274,7 @@ def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService
     assert perform(service)[0].type == "info"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_a_later_success_settles_a_lost_attempt_and_nothing_is_done_twice(service: FakeService) -> None:
     service.modes["n1"] = "close"
@@ -273,6 +288,7 @@ def test_a_later_success_settles_a_lost_attempt_and_nothing_is_done_twice(servic
     assert shown == Outcome.ok(False), "a service that isn't idempotent shows"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_a_lost_attempt_is_not_repeated_if_the_system_does_not_recognize_repetitions(service: FakeService) -> None:
     service.modes["n1"] = "close"
@@ -283,7 +299,7 @@ def test_a_lost_attempt_is_not_repeated_if_the_system_does_not_recognize_repetit
     assert service.requests_of("p5") == [("n1", 8)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_pinned_client_repeats_only_lost_attempts(service: FakeService) -> None:
     service.leader = "n3"
     assert perform(service, moves=False)[0].type == "fail"
@@ -295,6 +311,7 @@ def test_a_pinned_client_repeats_only_lost_attempts(service: FakeService) -> Non
     assert {replica for replica, _ in service.received} == {"n1"}
 
 
+@pytest.mark.slow
 def test_a_stopped_client_makes_no_further_attempt(service: FakeService) -> None:
     stopped = threading.Event()
     stopped.set()
@@ -361,6 +378,7 @@ def test_every_value_read_was_written(service: FakeService, history: HistoryWrit
     assert read <= written
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_an_unknown_outcome_retires_the_process(service: FakeService, history: HistoryWriter) -> None:
     service.modes.update(dict.fromkeys(service.replicas, "close"))
@@ -378,6 +396,7 @@ def test_an_unknown_outcome_retires_the_process(service: FakeService, history: H
         assert processes == list(range(worker, 2 * len(processes), next_process(0, 2)))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_a_definite_failure_does_not_retire_the_process(service: FakeService, history: HistoryWriter) -> None:
     service.modes.update(dict.fromkeys(service.replicas, "fail"))
@@ -390,6 +409,7 @@ def test_a_definite_failure_does_not_retire_the_process(service: FakeService, hi
     assert all(event["attempts"] == 2 for event in events[:-4] if event["type"] == "fail")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_pinned_clients_stay_with_their_replica(service: FakeService, history: HistoryWriter) -> None:
     service.leader = "n1"
@@ -403,6 +423,7 @@ def test_pinned_clients_stay_with_their_replica(service: FakeService, history: H
             assert event["type"] == ("ok" if event["replica"] == "n1" else "fail")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 def test_all_clients_use_the_replica_that_is_named(service: FakeService, history: HistoryWriter) -> None:
     service.leader = "n1"
@@ -415,7 +436,7 @@ def test_all_clients_use_the_replica_that_is_named(service: FakeService, history
     assert {event["replica"] for event in events_of(history)} == {"n3"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_clients_wait_longer_and_longer_for_a_cluster_that_is_down(
     service: FakeService, history: HistoryWriter
 ) -> None:
@@ -430,6 +451,7 @@ def test_clients_wait_longer_and_longer_for_a_cluster_that_is_down(
     assert time.monotonic() - began >= 0.025 + 0.05 + 0.1 + 0.1
 
 
+@pytest.mark.slow
 def test_stopping_waits_for_pending_operations_and_records_them(service: FakeService, history: HistoryWriter) -> None:
     service.modes.update(dict.fromkeys(service.replicas, "hang"))
     clients = make_clients(service, history, concurrency=3)
@@ -440,6 +462,7 @@ def test_stopping_waits_for_pending_operations_and_records_them(service: FakeSer
     assert sum(event["type"] == "invoke" for event in events) == sum(event["type"] == "info" for event in events)
 
 
+@pytest.mark.slow
 def test_operations_that_cannot_be_recorded_are_not_sent(service: FakeService, history: HistoryWriter) -> None:
     clients = make_clients(service, history)
     clients.start()
@@ -452,6 +475,7 @@ def test_operations_that_cannot_be_recorded_are_not_sent(service: FakeService, h
     assert sent <= invoked
 
 
+@pytest.mark.slow
 def test_the_exception_of_a_crashed_client_is_kept(
     service: FakeService, history: HistoryWriter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -469,7 +493,7 @@ def test_the_exception_of_a_crashed_client_is_kept(
 # Final reads
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_final_reads_are_done_by_fresh_processes_through_several_replicas(
     service: FakeService, history: HistoryWriter
 ) -> None:
@@ -490,7 +514,7 @@ def test_final_reads_are_done_by_fresh_processes_through_several_replicas(
         assert {event["result"] for event in reads} == {service.values.get(key)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_final_reads_are_repeated_until_they_succeed_or_time_is_up(
     service: FakeService, history: HistoryWriter
 ) -> None:

@@ -18,6 +18,7 @@ def functions_by_key(clients, numbers, seed, **options):
     return functions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", first_is_fast(range(3)))
 def test_a_deleted_key_is_written_read_and_deleted_once(seed):
     deleted = [functions for functions in functions_by_key(6, range(600), seed).values() if "delete" in functions]
@@ -25,6 +26,7 @@ def test_a_deleted_key_is_written_read_and_deleted_once(seed):
     assert all(functions == ["write", "read", "delete"] for functions in deleted)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", first_is_fast([{"mixed_keys": True}, {"shared_keys": True}]))
 @pytest.mark.parametrize("clients", first_is_fast([6, 10]))
 def test_a_run_of_120_operations_has_both_kinds_of_keys(clients, options):
@@ -39,6 +41,7 @@ def test_the_other_clients_send_what_they_sent():
     assert all(plain.plan(20, number) == deleting.plan(20, number) for number in range(100))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_most_overwritten_keys_are_written_twice_and_then_read(seed):
     keys = functions_by_key(6, range(600), seed, single_overwrite=1)

@@ -93,6 +93,7 @@ class LockRun:
         return {finding.anomaly for finding in result.findings}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_tokens", "fencing", "seconds", "anomalies", "fate"),
     [
@@ -129,6 +130,7 @@ def test_the_pause_fails_if_nobody_holds_a_lock(monkeypatch):
     assert [injection.proof for injection in find_injections(run.events)] == ["failed"]
 
 
+@pytest.mark.slow
 def test_a_busy_machine_causes_no_violation():
     run = LockRun(loop=BusyLoop())
     run.work(100)
@@ -137,6 +139,7 @@ def test_a_busy_machine_causes_no_violation():
     assert 20 < result.statistics["writes"] < 2 * result.statistics["acquired"] - 5  # late holders skipped their writes
 
 
+@pytest.mark.slow
 def test_a_lease_that_ends_early_is_found_without_faults():
     run = LockRun()
     run.lease_ns //= 4
@@ -144,6 +147,7 @@ def test_a_lease_that_ends_early_is_found_without_faults():
     assert "two holders" in run.anomalies()
 
 
+@pytest.mark.slow
 def test_an_orphaned_lock_neither_blocks_the_clients_nor_prolongs_the_run():
     run = LockRun(lease_seconds=600)
     run.execute("acquire", "l0.0", "crashed client")
@@ -164,6 +168,7 @@ def load(tmp_path, text):
     return load_campaign(tmp_path / "c.yaml")[0]
 
 
+@pytest.mark.slow
 def test_the_workload_follows_the_options_of_the_system(tmp_path):
     case = load(tmp_path, "{systems: {redlock: {lease_seconds: 0.5}}, faults: pause-client}")
     assert (case.workload.options["lease_seconds"], case.workload.options["refuses_under_contention"]) == (0.5, True)

@@ -28,6 +28,8 @@ from tests.support import careless_machines
 from tests.support.brute import operation as history_operation
 from tests.support.simulations import simulated_spec
 
+pytestmark = pytest.mark.slow
+
 WRITES = {
     "register": "write",
     "causal": "write",
@@ -85,7 +87,6 @@ def differs_from_model(kind: type[Machine], seed: int) -> bool:
     return False
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", CARELESS, ids=lambda kind: kind.__name__)
 def test_a_careless_machine_gives_wrong_results_soon(kind: type[Machine]) -> None:
     seed = next((seed for seed in range(100) if differs_from_model(kind, seed)), None)

@@ -44,6 +44,7 @@ def test_random_values_depend_only_on_seed_and_names() -> None:
     assert len(others) == 18
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rate", [1.0, 40.0, 1000.0])
 @pytest.mark.parametrize("clients", [1, 7, 20])
 def test_all_workers_together_keep_the_rate(rate: float, clients: int) -> None:
@@ -53,6 +54,7 @@ def test_all_workers_together_keep_the_rate(rate: float, clients: int) -> None:
     assert abs(count - rate * seconds) <= clients
 
 
+@pytest.mark.slow
 def test_turns_are_spread_evenly_over_the_workers() -> None:
     pace = Pace(1, 10, 100.0)
     turns = sorted(turn for client in range(10) for turn in simulate(pace, client, 20.0))

@@ -62,7 +62,7 @@ def live(workload: Workload, count: int, weights: list[int]) -> tuple[list[dict[
     return history, state
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 def test_clients_that_work_sequentially_are_serializable(name: str) -> None:
     history, state = live(make(name), 1500, [1] * CLIENTS)
@@ -73,6 +73,7 @@ def test_clients_that_work_sequentially_are_serializable(name: str) -> None:
     assert len(state) > 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", first_is_fast(NAMES))
 def test_no_value_is_written_twice_to_a_key(name: str) -> None:
     workload = make(name, **({} if name == "bank" else {"steps": 9, "keys": 2}))
@@ -96,6 +97,7 @@ def test_keys_are_busy_or_quiet_and_left_in_time() -> None:
     assert sum(lengths.values()) / len(lengths) > 10
 
 
+@pytest.mark.slow
 def test_without_skew_keys_are_alike_and_readers_can_see_all_of_them() -> None:
     workload = make("list-append", keys=8, skew=0, read_all=1)
     plans = [workload.plan(process, number)["value"] for process in range(CLIENTS) for number in range(400)]
@@ -105,7 +107,7 @@ def test_without_skew_keys_are_alike_and_readers_can_see_all_of_them() -> None:
     assert {len(steps) for steps in reads} == {8}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_slow_clients_continue_with_the_keys_of_the_others() -> None:
     history, _ = live(make("list-append", writes_per_key=20), 3000, [9, 9, 9, 9, 9, 1])
     latest: dict[int, str] = {}
@@ -117,6 +119,7 @@ def test_slow_clients_continue_with_the_keys_of_the_others() -> None:
     assert epochs[5] > 0.7 * max(epochs.values()) > 5, epochs
 
 
+@pytest.mark.slow
 def test_transactions_that_only_read_may_go_to_any_replica() -> None:
     workload = make("list-append")
     plans = [workload.plan(0, number) for number in range(400)]
@@ -126,7 +129,7 @@ def test_transactions_that_only_read_may_go_to_any_replica() -> None:
     assert not any(make("list-append", read_replicas=False).asks_any_replica(plan) for plan in plans)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_rejected_transactions_are_followed_by_new_transactions_and_reads_go_everywhere() -> None:
     chance = random.Random(3)
 
@@ -150,6 +153,7 @@ def test_rejected_transactions_are_followed_by_new_transactions_and_reads_go_eve
     assert set(written.values()) == {1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_final_reads_fetch_the_latest_keys_from_each_replica(name: str) -> None:
     workload = make(name, final_keys=10)

@@ -32,6 +32,7 @@ def test_no_large_integer_survives_as_a_float():
     assert not any(int(float(value)) == value for value in values)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", first_is_fast(["register", "set", "queue", "log"]))
 def test_each_kind_has_its_share_and_is_never_compared(name):
     workload = workload_of(name, {"unicode": 0.4, "64-kib": 0.1})

@@ -42,6 +42,7 @@ def test_the_plan_is_a_pure_function() -> None:
     assert {place: register(seed=2).plan(*place) for place in places} != first
 
 
+@pytest.mark.slow
 def test_values_are_written_once_in_a_run() -> None:
     workload = register(read=0)
     values = []
@@ -53,6 +54,7 @@ def test_values_are_written_once_in_a_run() -> None:
     assert len(set(whole)) == len(whole) > 0.8 * len(values), "odd values may be written once a key"
 
 
+@pytest.mark.slow
 def test_functions_come_in_their_proportions() -> None:
     workload = register(read=6, write=3, cas=1)
     counts = Counter(workload.plan(process, number)["f"] for process in range(10) for number in range(300))
@@ -70,6 +72,7 @@ def test_few_processes_share_a_key() -> None:
         assert min(sharing.values()) >= min(3, clients)
 
 
+@pytest.mark.slow
 def test_clients_of_one_key_contact_different_replicas_first() -> None:
     for clients, replicas in itertools.product(range(1, 13), range(1, 8)):
         workload = register(clients=clients)
@@ -106,6 +109,7 @@ def test_a_replaced_client_keeps_its_keys_in_every_other_group() -> None:
     assert f"k{moving // 3}.1" in keys(moving, 1) and f"k{moving // 3}.0" not in keys(moving, 1)
 
 
+@pytest.mark.slow
 def test_readers_stay_readers_and_every_group_has_a_writer() -> None:
     for share in (0.3, 1.0):
         workload = register(clients=10, readers=share, read=1)
@@ -147,7 +151,7 @@ def roles_by_replica(case, replicas):
     return roles
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("clients", ["{}", "{dedicated_readers: true}"])
 def test_with_default_clients_every_replica_has_a_writer_and_a_reader(tmp_path: Path, clients: str) -> None:
     for replicas in range(2, 26):
@@ -158,6 +162,7 @@ def test_with_default_clients_every_replica_has_a_writer_and_a_reader(tmp_path: 
             assert all(set(roles) == {False, True} for roles in roles_by_replica(case, replicas).values()), replicas
 
 
+@pytest.mark.slow
 def test_the_only_client_of_a_replica_writes(tmp_path: Path) -> None:
     (tmp_path / "trial.yaml").write_text("{systems: redis, replicas: 3, seeds: [1, 2], clients: {concurrency: 4}}")
     for case in load_campaign(tmp_path / "trial.yaml"):
@@ -255,7 +260,7 @@ def serial_history(workload: Workload, ignores: str = "") -> list[dict[str, Any]
     return history
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_missing_key(seed: int) -> None:
     campaign = {"systems": "raft", "seeds": seed, "workloads": {"register": {"odd_values": 0}}}
@@ -269,6 +274,7 @@ def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_miss
         assert question_of_client(finding) == ""
 
 
+@pytest.mark.slow
 def test_a_cas_that_must_fail_is_also_sent_to_existing_keys() -> None:
     findings = check(serial_history(register(odd_values=0), "existing"), "register").findings
     assert any(str(NEVER_WRITTEN) in finding.sentence and question_of_client(finding) for finding in findings)

@@ -86,6 +86,7 @@ def test_a_plan_follows_from_seed_process_and_number_alone(name: str) -> None:
     assert [other.plan(0, number) for number in range(40)] != forward[0] or name == "unique-ids"  # it has no arguments
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", first_is_fast([name for name in WORKLOADS if WORKLOADS[name].machine]))
 def test_machine_and_model_know_every_operation_and_agree_on_a_life(name: str) -> None:
     """Six processes take turns on one state machine without faults."""
@@ -116,6 +117,7 @@ def test_machine_and_model_know_every_operation_and_agree_on_a_life(name: str) -
     assert set(functions) | LEFT_ALONE.get(name, set()) == set(machine.functions), "some function is never used"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", first_is_fast(["log", "mailbox", "queue", "register", "set", "write-once"]))
 def test_near_values_meet_in_one_key(name: str) -> None:
     """Equal ones, neighbours, and for free values objects whose fields differ in a name or a number."""

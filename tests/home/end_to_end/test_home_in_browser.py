@@ -21,7 +21,7 @@ EXECUTABLE = find_browser()
 SEEDS = "[...document.querySelectorAll('td.seed')].map((cell) => cell.textContent).join()"
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.one_setup,
     pytest.mark.skipif(EXECUTABLE is None, reason=f"needs Chromium: none of {', '.join(BROWSERS)} is installed"),
 ]

@@ -31,6 +31,7 @@ def commands_in(content: str | bytes, name: str = "Procfile") -> list[str]:
     return [line.command for line in read_start_lines(Path(name))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "content",
     [
@@ -64,12 +65,14 @@ def test_lines_are_read_as_people_save_them(content: str | bytes) -> None:
     assert commands_in(content) == TWO_LINES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("content", "number"), [("kv a.conf\n$ kv b.conf\n", 1), ("$ ./kv 8001\n./kv 8002\n", 2)])
 def test_a_command_without_its_prompt_is_not_dropped_as_output(content: str, number: int) -> None:
     with pytest.raises(BadInput, match=f"Procfile:{number}: this line has no prompt"):
         commands_in(content)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [
@@ -99,10 +102,12 @@ def test_a_command_stays_unchanged(command: str) -> None:
     assert commands_in(f"{command}\n./kv") == [command, "./kv"]
 
 
+@pytest.mark.slow
 def test_typographic_quotes_become_plain() -> None:
     assert commands_in("./kv \u201ca b\u201d \u2018c\u2019") == ["./kv \"a b\" 'c'"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "setting",
     [
@@ -118,6 +123,7 @@ def test_a_script_knows_its_own_path(setting: str) -> None:
     assert output == f"{Path.cwd()}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "commands"),
     [
@@ -136,6 +142,7 @@ def test_line_breaks_move_only_where_bash_would_not_notice(content: str, command
     assert commands_in(content) == commands
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement", ["postgres=# SELECT 1;", "mysql> USE a", "MariaDB [(none)]> USE a", "127.0.0.1:6379[1]> ping"]
 )
@@ -145,6 +152,7 @@ def test_a_statement_after_the_prompt_of_a_console_is_rejected(prompt: str, stat
         commands_in(f"{prompt}./kv\n{statement}\n")
 
 
+@pytest.mark.slow
 def test_a_long_here_document_takes_no_more_processes_than_a_short_one() -> None:
     def processes_for(lines: int) -> int:
         with mock.patch("subprocess.run", wraps=subprocess.run) as run:
@@ -155,11 +163,13 @@ def test_a_long_here_document_takes_no_more_processes_than_a_short_one() -> None
     assert processes_for(2000) == processes_for(200)
 
 
+@pytest.mark.slow
 def test_lines_are_read_with_a_locale_that_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LC_ALL", "xx_XX.UTF-8")
     assert commands_in("\n".join(TWO_LINES)) == TWO_LINES
 
 
+@pytest.mark.slow
 def test_a_procfile_gets_the_ports_of_foreman() -> None:
     assert commands_in("# Use goreman\none: ./kv $PORT\n\nnode-2:./kv\n#three: ./kv\n") == [
         "export PORT=5000; ./kv $PORT",
@@ -167,6 +177,7 @@ def test_a_procfile_gets_the_ports_of_foreman() -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "content", "message"),
     [
@@ -192,6 +203,7 @@ def test_a_compose_file_is_recognized_under_any_name() -> None:
     assert [name for name in names if has_start_lines(Path(name))] == ["lines", "Procfile"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("content", "name"), [("one: ./kv", ".env"), ("./kv", "")])
 def test_only_a_procfile_with_names_uses_the_env_file(content: str, name: str) -> None:
     Path("Procfile").write_text(content)
@@ -200,11 +212,13 @@ def test_only_a_procfile_with_names_uses_the_env_file(content: str, name: str) -
     assert env_file_of(read_start_lines(Path("Procfile"))) == name
 
 
+@pytest.mark.slow
 def test_the_first_port_of_an_env_file_is_not_recorded() -> None:
     Path(".env").write_text("PORT=7000")
     assert commands_in("a: ./kv\nb: ./kv")[1] == "export PORT=$((PORT + 100)); ./kv"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prompt", ["", "$ "])
 def test_a_label_gives_a_replica_its_restart_command(prompt: str) -> None:
     commands_in(f"{prompt}./kv 1\n{prompt}./kv 2\nrestart n2: ./kv --join &\nAfter each start: ./unseal $PORT\n")
@@ -216,6 +230,7 @@ def test_a_label_gives_a_replica_its_restart_command(prompt: str) -> None:
         with_restarts(Path("Procfile"), lines[:1], pasted)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

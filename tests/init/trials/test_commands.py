@@ -84,6 +84,7 @@ def test_a_call_becomes_a_template(example, expected):
     assert write_candidates(find(example).usable)[0].operation == {"request": expected}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     ["go build -o kv ./cmd/kv", "rm kv", "kvdump put a 1", "Let kv put a value."],
@@ -92,6 +93,7 @@ def test_a_command_that_does_not_call_the_program_is_no_example(text):
     assert find(text).usable == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "session", "write"),
     [
@@ -105,23 +107,27 @@ def test_typed_lines_belong_to_the_session_before_them(text, session, write):
     assert likeliest(text)[0].operation == {"session": session, "request": write}
 
 
+@pytest.mark.slow
 def test_a_session_may_have_to_connect_first():
     write, read = likeliest("kv\n>>> connect 127.0.0.1 9092\n>>> put a 1\n>>> get a")
     assert write.operation == {"session": "kv", "input": "connect {host} {port}", "request": "put {key} {value}"}
     assert read.operation == {**write.operation, "request": "get {key}"}
 
 
+@pytest.mark.slow
 def test_a_session_may_ask_for_the_value():
     write, read = likeliest("kv\n> PUT name\nValue: alice\nOK\n> GET name\nValue: alice")
     assert (write.operation["request"], read.operation["request"]) == ("PUT {key}\n{value}", "GET {key}")
 
 
+@pytest.mark.slow
 def test_a_piped_request_gets_no_newline_that_it_lacks():
     write, read = likeliest("printf 'PUT|/color|blue' | kv :7001\nprintf 'GET|/color' | kv :7001")
     assert write.operation == {"request": "kv {host}:{port}", "input": "PUT|/{key}|{value}"}
     assert read.operation == {"request": "kv {host}:{port}", "input": "GET|/{key}"}
 
 
+@pytest.mark.slow
 def test_servers_with_ids_stay_in_the_command():
     servers = "--node 1=127.0.0.1:8001 --node 2=127.0.0.1:8002"
     writes = write_candidates(find(f"kv {servers} set a 1\nkv {servers} get a").usable)
@@ -175,6 +181,7 @@ def test_a_time_to_live_can_be_removed(option, name):
     assert Variation().replacing(name, OMITTED).apply(write).operation == {"request": "kv set {key} {value}"}
 
 
+@pytest.mark.slow
 def test_an_option_of_other_subcommands_is_not_borrowed():
     write, _ = likeliest("kv set a 1\nkv get a\nkv shard update 4 --owner=localhost:8003")
     assert write.operation == {"request": "kv set {key} {value}"}
@@ -280,6 +287,7 @@ def test_another_code_is_another_form(text):
     assert not output(text.format(5)).matches(entry.pattern)
 
 
+@pytest.mark.slow
 def test_a_labeled_counter_varies():
     (entry,) = StoreForms().entries([output(f"ok index={index}") for index in (7, 8, 9)])
     assert output("ok index=1234").matches(entry.pattern)
@@ -295,6 +303,7 @@ def test_a_code_stays_constant_next_to_a_number_that_varies(text):
         assert not output(text.format(5020, 7)).matches(entry.pattern)
 
 
+@pytest.mark.slow
 def test_a_repeated_line_keeps_each_of_its_codes():
     (entry,) = StoreForms().entries([output("HTTP 307\nHTTP 200")] * 3)
     assert not output("HTTP 307\nHTTP 502").matches(entry.pattern)

@@ -14,6 +14,8 @@ from rashomon.init.trials.labelled_file import best_guesses, format_file
 from rashomon.init.trials.labels import has_labels, read_labelled
 from rashomon.init.trials.lines import LabelledLines
 
+pytestmark = pytest.mark.slow
+
 ENTRIES = Path(__file__).with_name("corpus.txt").read_text().strip().split("\n\n")[1:]
 
 

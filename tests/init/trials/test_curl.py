@@ -253,6 +253,7 @@ def test_an_option_that_is_not_honored_is_named():
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/cache/evict-all", "/cluster/decommission", "/simulate/failure"])
 def test_a_request_without_a_matching_read_is_not_varied(path):
     others = f'curl localhost{path} -d \'{{"id": "n2", "seconds": 30}}\'\ncurl localhost/cluster/status\n'

@@ -10,6 +10,8 @@ from rashomon.init.trials.sender import Progress
 from tests.support.imitated_cluster import SERVERS, ImitatedCluster
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 PORTS = [8001, 8002, 8003]
 MONITORS = ("n4", "n5")
 
@@ -82,7 +84,7 @@ def test_a_slow_failover_confirms_a_field(learn):
     assert role_keys(description) == {"leader_role": True, "role": {"request": "GET /status", "result": "is_self"}}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replica_whose_port_opens_late_gets_clients_there(learn):
     description, _ = learn(late_port_seconds=8, failover_seconds=1, forwards=True)
     assert description["http"]["port"] == [8001, 8002, 8003] and "without_clients" not in description
@@ -98,7 +100,7 @@ def test_a_line_keeps_its_own_port(learn):
     }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_monitors_name_the_leader_and_get_no_clients(learn):
     description, _ = learn(8004, status=address_from_monitors, monitors=MONITORS, failover_seconds=2)
     assert role_keys(description) == {

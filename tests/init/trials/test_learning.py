@@ -48,6 +48,7 @@ def learned(directory):
     return description
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("style", "expected"),
     [
@@ -208,6 +209,7 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
     assert "rashomon explore store.yaml" in done.output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("style", "expected"),
     [
@@ -321,6 +323,7 @@ def test_a_delete_and_a_compare_and_set_are_learned(init, tmp_path, style, expec
     assert case.workload.options["delete"] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("style", "bug", "pattern"),
     [
@@ -339,6 +342,7 @@ def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init
     assert operations["read"]["missing"][-1] == pattern
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "f", "line"),
     [
@@ -376,6 +380,7 @@ def test_nothing_is_sent_to_a_running_cluster_without_consent(init, tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == ["README.md"]
 
 
+@pytest.mark.long
 def test_a_missing_key_is_not_learned_from_the_response_for_an_existing_key(init, tmp_path):
     done, _ = init("field", "apart")
     assert "missing" not in learned(tmp_path)["http"]["operations"]["read"]
@@ -383,6 +388,7 @@ def test_a_missing_key_is_not_learned_from_the_response_for_an_existing_key(init
     assert "rashomon explore" not in done.output
 
 
+@pytest.mark.long
 def test_an_error_of_a_forwarding_replica_is_not_learned_as_a_missing_key(init, tmp_path):
     done, _ = init("raw", "hides-404", "curl store-1:80/a -XPUT -d b\ncurl store-1:80/a -XDELETE")
     assert "delete" in learned(tmp_path)["http"]["operations"]
@@ -391,6 +397,7 @@ def test_an_error_of_a_forwarding_replica_is_not_learned_as_a_missing_key(init, 
     assert "rashomon explore" in done.output
 
 
+@pytest.mark.long
 def test_a_route_that_reaches_one_replica_gives_way_to_a_replicated_one(init, tmp_path):
     examples = "".join(
         f"curl -X PUT localhost:8000{route}/foo -d bar\ncurl localhost:8000{route}/foo\n"
@@ -404,12 +411,14 @@ def test_a_route_that_reaches_one_replica_gives_way_to_a_replicated_one(init, tm
     assert operations["read"]["request"] == "GET /shared/kv/{key}"
 
 
+@pytest.mark.long
 def test_an_acknowledgment_without_effect_is_not_learned_as_a_refusal(init, tmp_path):
     done, _ = init("envelope", "drops")
     assert "refused" not in learned(tmp_path)["http"]["operations"]["write"]
     assert snapshot("to a write; runs try both meanings") in wording(done.output)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("style", "bug", "examples", "message"),
     [

@@ -153,7 +153,7 @@ BODIES = st.recursive(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(derandomize=True, max_examples=100, deadline=None)
 @given(st.lists(BODIES, min_size=1, max_size=4))
 def test_every_response_matches_a_form_that_was_written_for_it(bodies):

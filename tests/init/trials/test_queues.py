@@ -17,6 +17,8 @@ from tests.support import small_broker
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.slow
+
 LINES = "enqueue: curl localhost:8000/put/{key} -d {value}\ndequeue: curl localhost:8000/get/{key}\n"
 
 
@@ -37,7 +39,7 @@ def init(tmp_path, monkeypatch):
     return init
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("examples", [LINES, "curl localhost:8000/put/foo -d bar\ncurl localhost:8000/get/foo\n"])
 def test_a_read_that_removes_its_value_is_learned_as_a_dequeue(init, tmp_path, monkeypatch, examples):
     monkeypatch.setattr("rashomon.init.trials.queues.REDELIVERY_SECONDS", 0.1)
@@ -48,7 +50,7 @@ def test_a_read_that_removes_its_value_is_learned_as_a_dequeue(init, tmp_path, m
     assert list(description["http"]["operations"]) == ["enqueue", "dequeue"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("examples", "advice"),
     [
@@ -63,7 +65,6 @@ def test_a_line_that_does_not_fit_its_label_is_rejected(init, tmp_path, examples
     assert not (tmp_path / "broker.yaml").exists()
 
 
-@pytest.mark.slow
 def test_an_existing_queue_of_a_running_cluster_is_left_alone(init):
     output, queues = init(LINES.replace("{key}", "jobs"))
     assert "would use an existing queue" in output

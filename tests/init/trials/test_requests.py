@@ -59,6 +59,7 @@ def learn(tmp_path):
         yield learn
 
 
+@pytest.mark.long
 def test_only_the_likeliest_write_is_sent_before_the_election(learn):
     refusals = [(503, b"no leader")] * 12
 
@@ -70,6 +71,7 @@ def test_only_the_likeliest_write_is_sent_before_the_election(learn):
     assert "Sent PUT /kv/{key} (" in learn.output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("client", "placeholder"), [("c1", "{request_id}"), (7, "{request_number}")])
 def test_each_write_gets_a_new_identity(learn, client, placeholder):
     def quirk(replica, request, fields, values):
@@ -86,6 +88,7 @@ def test_each_write_gets_a_new_identity(learn, client, placeholder):
     assert write["body"] == {"who": placeholder, "nth": 1, "value": "{value}"}
 
 
+@pytest.mark.long
 def test_a_time_to_live_is_extended_and_a_quorum_stays(learn):
     def quirk(replica, request, fields, values):
         if fields:
@@ -96,6 +99,7 @@ def test_a_time_to_live_is_extended_and_a_quorum_stays(learn):
     assert description["http"]["operations"]["write"]["body"] == {"value": "{value}", "p": 100_000_000, "q": 2}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("key", "accepts", "style"), [("a", str.isalnum, "alphanumeric"), ("7", str.isdecimal, "numbers")]
 )
@@ -106,6 +110,7 @@ def test_keys_are_spelled_like_that_of_the_example(learn, key, accepts, style):
     assert learn(PLAIN.replace("/a", f"/{key}"), quirk)["http"]["keys"] == style
 
 
+@pytest.mark.long
 def test_a_store_that_takes_base64_in_posts(learn):
     def quirk(replica, request, fields, values):
         key = base64.b64decode(fields.get("key", ""), validate=True)
@@ -122,6 +127,7 @@ def test_a_store_that_takes_base64_in_posts(learn):
     assert (http["keys"], http["values"], http["operations"]["read"]["result_base64"]) == ("base64", "base64", True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("option", "variable"),
     [("-H 'Authorization: Bearer made-up-77'", "API_TOKEN"), ("--url-query pin=$MY_SECRET", "MY_SECRET")],
@@ -139,6 +145,7 @@ def test_a_credential_stays_in_a_variable(learn, tmp_path, monkeypatch, option, 
         assert [call(session, "write", 5), call(session, "read")] == [{"ok": None}, {"ok": 5}]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("more", "refused", "expected"),
     [

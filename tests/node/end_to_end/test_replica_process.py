@@ -22,7 +22,7 @@ from tests.support.replica_process import TOKEN, ReplicaProcess, operation_body
 from tests.support.snapshots import wording
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture
@@ -59,7 +59,6 @@ def test_unsynced_data_is_lost_by_a_kill(replica: ReplicaProcess) -> None:
     assert replica.status()["details"]["recovered"] == [{"effect": ["x", "synced"]}]
 
 
-@pytest.mark.long
 def test_kills_under_load_lose_no_acknowledged_write(replica: ReplicaProcess) -> None:
     replica.provision("DurableReplica")
     acknowledged: dict[str, int] = {}
@@ -115,7 +114,6 @@ def test_a_journal_damaged_in_the_middle_prevents_the_start(replica: ReplicaProc
 # Ways to end
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "shutdown"])
 def test_a_replica_exits_cleanly_and_notifies_its_clients(replica: ReplicaProcess, how: str) -> None:
     replica.provision("NeverReplies")

@@ -45,6 +45,7 @@ def text_of(page):
     return " ".join(html.unescape(re.sub(r"<style>.*?</style>|<[^>]*>", "", page, flags=re.DOTALL)).split())
 
 
+@pytest.mark.long
 def test_the_page_names_the_product_its_findings_and_its_set_up(staged):
     staged.add_stale_read()
     staged.add_crash()
@@ -60,6 +61,7 @@ def test_the_page_names_the_product_its_findings_and_its_set_up(staged):
     assert not [secret for secret in SECRETS if secret in text]
 
 
+@pytest.mark.long
 def test_a_finding_is_shown_from_the_run_that_has_its_cause(staged):
     staged.add_stale_read()
     staged.search.state.findings[0].best.tried = 1
@@ -79,6 +81,7 @@ def edit_description(project, old, new):
     path.write_text(path.read_text().replace(old, new))
 
 
+@pytest.mark.long
 def test_both_files_show_every_key_of_the_stored_description(staged, tmp_path):
     staged.add_stale_read()
     (_, block), *_ = re.findall(r"(?s)\*\*Set-up:\*\*.*?(```+)\w*\n(.*?)\n\1", markdown_of(staged))
@@ -88,11 +91,13 @@ def test_both_files_show_every_key_of_the_stored_description(staged, tmp_path):
     assert f'<pre tabindex="0">{block}</pre>' in html.unescape(analysis_page(staged.analyze()))
 
 
+@pytest.mark.long
 def test_the_start_lines_put_a_server_into_the_background(staged):
     staged.add_stale_read()
     assert "--tuning tuning.conf --admin-password *** &\n" in markdown_of(staged)
 
 
+@pytest.mark.long
 def test_a_finding_keeps_the_version_and_the_description_of_its_run(staged, tmp_path):
     staged.add_stale_read()
     edit_description(tmp_path, "Store 1.2.3", "Store 1.3.0")
@@ -103,6 +108,7 @@ def test_a_finding_keeps_the_version_and_the_description_of_its_run(staged, tmp_
     assert "Version: Store 1.3.0" in before and after.index("echo Store 1.2.3") < after.index("echo Store 1.3.0")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("uncounted_runs", "subject"), [(0, "It"), (1, "In 1 of these runs, it")])
 def test_only_faults_with_a_counted_effect_were_injected(staged, uncounted_runs, subject):
     """The cells of these runs have a result under crashes."""
@@ -114,6 +120,7 @@ def test_only_faults_with_a_counted_effect_were_injected(staged, uncounted_runs,
     assert str(opening_paragraphs(staged.analyze())[0]).endswith(f" {subject} injected network faults (1).")
 
 
+@pytest.mark.long
 def test_the_damage_of_a_loss_is_the_count_of_its_run(staged):
     path = staged.add_stale_read() / "results.json"
     path.write_text(json.dumps({**json.loads(path.read_text()), "gone": "at least 6 acknowledged appends were lost"}))
@@ -121,12 +128,14 @@ def test_the_damage_of_a_loss_is_the_count_of_its_run(staged):
     assert staged.analyze().findings[0].damage == "In one run, at least 6 acknowledged appends were lost."
 
 
+@pytest.mark.long
 def test_a_finding_is_labelled_with_the_anomaly_of_its_proof(staged):
     staged.add_stale_read()
     staged.search.state.findings[0].anomalies.insert(0, "resurrected key")
     assert "(also seen, but not in this proof: resurrected key)" in text_of(analysis_page(staged.analyze()))
 
 
+@pytest.mark.long
 def test_a_run_without_a_stored_version_gets_none(staged):
     path = staged.add_stale_read() / "results.json"
     path.write_text(json.dumps({**json.loads(path.read_text()), "versions": {}}))
@@ -151,6 +160,7 @@ def test_a_method_of_authentication_is_not_hidden():
     assert shown_yaml(text, Secrets()) == text
 
 
+@pytest.mark.long
 def test_the_campaign_on_the_page_runs_next_to_the_description(staged, tmp_path):
     staged.add_crash()
     (finding,) = staged.analyze().findings
@@ -159,6 +169,7 @@ def test_the_campaign_on_the_page_runs_next_to_the_description(staged, tmp_path)
     assert load_campaign(tmp_path / "finding-1.yaml")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("harm", [shutil.rmtree, lambda run: (run / "results.json").write_text("{")])
 def test_a_finding_outlives_its_run(staged, harm):
     harm(staged.add_crash())
@@ -167,10 +178,12 @@ def test_a_finding_outlives_its_run(staged, harm):
     assert not [secret for secret in SECRETS if secret in text]
 
 
+@pytest.mark.long
 def test_a_search_without_runs_claims_nothing(staged):
     assert "The verdict is unknown" in text_of(analysis_page(staged.analyze()))
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_required_kinds")
 def test_two_settings_are_compared(tmp_path):
     staged = StagedSearch(tmp_path, {"fast": True}, {"fast": False})
@@ -184,6 +197,7 @@ def test_two_settings_are_compared(tmp_path):
     assert all(system.availability.kinds == ["crash"] for system in analysis.systems)
 
 
+@pytest.mark.long
 def test_proofs_are_left_out_of_a_page_that_is_too_large(staged, monkeypatch):
     staged.add_stale_read()
     analysis = staged.analyze()
@@ -191,6 +205,7 @@ def test_proofs_are_left_out_of_a_page_that_is_too_large(staged, monkeypatch):
     assert "left out to keep this file small" in analysis_page(analysis)
 
 
+@pytest.mark.long
 def test_the_markdown_has_what_an_issue_needs(staged):
     staged.add_crash()
     summary = JobSummary("title", notes=[" ".join(SECRETS)])
@@ -211,6 +226,7 @@ def test_the_markdown_has_what_an_issue_needs(staged):
     assert "<img" not in rendered and MARKUP in html.unescape(rendered)
 
 
+@pytest.mark.long
 def test_a_page_that_cannot_be_written_costs_only_a_warning(staged, monkeypatch, capsys):
     (staged.directory / "report.html").write_text("outdated")
     monkeypatch.setattr(page_module, "analysis_page", lambda analysis: 1 / 0)
@@ -221,6 +237,7 @@ def test_a_page_that_cannot_be_written_costs_only_a_warning(staged, monkeypatch,
     assert "cannot write" in capsys.readouterr().err and not (staged.directory / "report.html").exists()
 
 
+@pytest.mark.long
 def test_serve_shows_the_stored_page_while_it_is_current(staged):
     def served():
         with make_home_app(staged.results, None).test_client().get(f"/store/{staged.directory.name}/") as response:
@@ -244,6 +261,7 @@ def test_the_output_after_an_error_is_shown_with_it(following):
     assert stack_trace(log, "ImportError: no metrics") == log
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_required_kinds")
 def test_the_page_opens_with_the_answer(staged):
     staged.add_valid_run()
@@ -252,6 +270,7 @@ def test_the_page_opens_with_the_answer(staged):
     )
 
 
+@pytest.mark.long
 def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(staged):
     staged.add_stale_read()
     (finding,) = staged.analyze().findings
@@ -260,6 +279,7 @@ def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(stage
     assert "needs a fault" not in staged.analyze().findings[0].summary.recurrence
 
 
+@pytest.mark.long
 def test_the_recurrence_names_the_run_with_a_timer(staged):
     staged.add_crash()
     (finding,) = staged.analyze().findings
@@ -269,6 +289,7 @@ def test_the_recurrence_names_the_run_with_a_timer(staged):
     assert "but not when replicas were killed on a timer" in staged.analyze().findings[0].summary.recurrence
 
 
+@pytest.mark.long
 def test_the_steps_name_requests_and_explain_skipped_numbers(staged):
     staged.add_crash()
     assert staged.analyze().findings[0].steps[0].endswith("` requests.")

@@ -17,6 +17,8 @@ from rashomon.search.real.search import Search
 from rashomon.search.real.subject import make_subjects
 from tests.support.search_runs import capable_machine  # noqa: F401
 
+pytestmark = pytest.mark.slow
+
 COMPOSE = """x-postgres: &postgres
   image: postgres:bookworm
   user: postgres
@@ -57,6 +59,7 @@ def test_planning_a_search_parses_the_compose_file_once(tmp_path):
     assert parse.call_count == 1
 
 
+@pytest.mark.long
 def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):
     monkeypatch.setenv("KEY_PHRASE", "open-sesame")
     setup, secrets = describe(tmp_path / "project")
@@ -72,6 +75,7 @@ def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):
     assert secrets.hide("blue-heron open-sesame api_key: 123456") == "*** *** api_key: ***"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "value",
     [
@@ -90,6 +94,7 @@ def test_a_password_in_the_compose_file_is_hidden(tmp_path, value):
     assert secrets.hide("read swordfish") == "read ***"
 
 
+@pytest.mark.long
 def test_the_copy_of_the_compose_file_keeps_its_commands(tmp_path):
     text = f"{COMPOSE}\n    user: 1000:1000\n    healthcheck: {{test: mysqladmin ping}}\n"
     setup, _ = describe(tmp_path, text)

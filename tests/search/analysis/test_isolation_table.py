@@ -28,6 +28,7 @@ def test_transactions_without_an_anomaly_credit_no_level(count):
     ]
 
 
+@pytest.mark.slow
 def test_the_commits_and_anomalies_of_all_runs_are_added_up():
     assert sentences_of(checked(serial(50)), checked(lost_update("x@rc"))) == [
         "At read committed, which must be read-committed, 52 writing transactions committed. Allowed: lost update."
@@ -39,6 +40,7 @@ def test_an_anomaly_that_the_required_level_forbids_is_a_violation():
     assert sentence.endswith("must be snapshot-isolation, 2 writing transactions committed. Violation: lost update.")
 
 
+@pytest.mark.slow
 def test_a_lost_write_is_a_violation_at_the_level_of_its_key():
     check = checked(
         one_by_one(("n1", [[APPEND, "x@rc", 1]]), ("n1", [[READ, "x@rc", None]]), ("n1", [[APPEND, "y@s", 1]]))
@@ -50,6 +52,7 @@ def test_a_lost_write_is_a_violation_at_the_level_of_its_key():
     assert other.endswith("No anomaly was seen.")
 
 
+@pytest.mark.slow
 def test_a_level_names_that_of_the_standbys_and_does_not_repeat_the_anomalies_of_the_primary():
     transactions = [
         ("n1", [[READ, "x@s", None], [APPEND, "y@s", 1]]),

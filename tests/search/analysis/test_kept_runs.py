@@ -17,7 +17,7 @@ from rashomon.search.real.subject import make_subjects
 from tests.support.search_runs import capable_machine  # noqa: F401
 from tests.support.staged_search import SECRETS, StagedSearch, summary_of
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 SYNCREPL = (
     'syncrepl rid=002 provider=ldap://127.0.0.1:13892 binddn="cn=Manager,dc=example" credentials=%s\n  retry="1 +"'

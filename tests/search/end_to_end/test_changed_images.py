@@ -12,7 +12,7 @@ import pytest
 from rashomon.search.real.programs import digest_programs
 from tests.support.search_runs import subjects_of
 
-pytestmark = pytest.mark.docker(images=False)
+pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
 
 DESCRIPTION = """\
 compose: compose.yaml

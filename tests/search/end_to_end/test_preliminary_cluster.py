@@ -13,6 +13,8 @@ from tests.search.end_to_end.test_store_with_past import OPERATIONS, STORE
 from tests.support.trial import Trial
 from tests.support.wired import require_networks, require_strace
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def terminal():
@@ -44,7 +46,6 @@ def clusters_of(terminal):
     return len(os.read(terminal[0], 100))
 
 
-@pytest.mark.slow
 def test_the_cluster_of_the_check_also_shows_which_files_are_loaded(tmp_path, terminal):
     trial = trial_with_store(tmp_path, "true", terminal)
     code, output = trial.run("explore", "plan.yaml", "--runs", "1")
@@ -54,7 +55,6 @@ def test_the_cluster_of_the_check_also_shows_which_files_are_loaded(tmp_path, te
     assert str(STORE) in state["loaded_files"]["0"]["digests"]
 
 
-@pytest.mark.long
 def test_a_store_that_does_not_start_under_strace_is_checked_without_it(tmp_path, terminal):
     trial = trial_with_store(
         tmp_path,

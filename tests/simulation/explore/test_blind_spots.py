@@ -61,7 +61,7 @@ def first_finding(case: RunSpec, runs: int) -> tuple[int, str]:
     raise AssertionError(f"not found in {runs} runs")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_must_respond_during_a_partition() -> None:
     assert first_finding(promise_of(LeadsThoughDeaf), 20)[1] == snapshot("liveness: no progress")
 
@@ -181,19 +181,19 @@ def test_a_correct_user_protocol_has_no_finding(case: RunSpec) -> None:
     assert not kinds(case, 15)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_restarted_replica_is_compared_with_what_it_was() -> None:
     assert snapshot("invariants: after a restart the state is what it was") in wording(
         kinds(promise_of(LosesTheEnd), 5)
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_request_is_executed_once_whatever_the_protocol() -> None:
     assert snapshot("invariants: a request is executed once") in wording(kinds(promise_of(ForgetsRequests), 5))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_read_returns_only_state_learned_after_it_arrived() -> None:
     found = kinds(registers(AcceptsAnyResponse), 5)
     assert found == {"invariants: a read is answered only from what was learned after it came"}
@@ -204,12 +204,12 @@ def test_a_stale_response_arrives_while_a_pending_request_has_its_number() -> No
     assert first_finding(registers(ReusesTaskNumbers), 60)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_sizes_of_a_built_in_protocol_are_generated() -> None:
     assert first_finding(promise_of(FullBatches), 20)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_logs_get_longer_than_code_expects() -> None:
     case = with_workload(next(case for case in cases(["raft"]) if case.sort == "correct"), "log")
     assert first_finding(case.model_copy(update={"machine": f"{__name__}:ShortLog"}), 20)
@@ -249,7 +249,7 @@ def test_explore_names_the_attribute_that_changes_this() -> None:
     ) in wording(sentence)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_options_that_contradict_each_other_are_left_out_and_said_once() -> None:
     case = promise_of(Halves)
     problem = "keep must be smaller than size"
@@ -261,6 +261,7 @@ def test_options_that_contradict_each_other_are_left_out_and_said_once() -> None
     assert describe_contradictions(promise_of(Raft), range(1, 101)) is None
 
 
+@pytest.mark.slow
 def test_generated_timeouts_fit_the_timeouts_of_the_campaign() -> None:
     case = promise_of(Raft)
     options = {**case.system.options, "heartbeat_seconds": 0.5}
@@ -274,7 +275,7 @@ def test_only_sizes_that_the_option_allows_are_generated() -> None:
     assert free_options(HalvesOptions)["size"] == (5, 5, 20, 100, 128)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     case = promise_of(Endless)
     seed = next(seed for seed in range(1, 100) if generate_run(case, seed).system.options["most"] == 1000)

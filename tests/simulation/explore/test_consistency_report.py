@@ -81,6 +81,7 @@ def test_every_protocol_has_a_promise_to_compare():
     assert FIRST_PROMISES.keys() == set(PROTOCOLS.paths)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", with_tiers(sorted(FIRST_PROMISES), quick=["primary-backup"]))
 def test_a_protocol_holds_what_it_promises_under_each_fault_that_it_tolerates(protocol):
     case, promise = FIRST_PROMISES[protocol], PROTOCOLS[protocol].consistency
@@ -98,6 +99,7 @@ def test_a_protocol_holds_what_it_promises_under_each_fault_that_it_tolerates(pr
     assert ("reads are current" in expected) == any(guarantee == "reads are current" for guarantee, _ in states)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("title", with_tiers(LIMITS, quick=["read-only-replicas: copies lag"]))
 def test_a_known_limit_stands_in_its_row_and_column(title):
     (case,) = [case for case in CASES if case.title == title]

@@ -93,12 +93,14 @@ def streams_of(runs: Iterable[RunSpec]) -> list[FaultStream]:
     return [stream for run in runs for stream in run.nemesis.streams]
 
 
+@pytest.mark.slow
 def test_a_protocol_declares_its_trigger_events() -> None:
     streams = streams_of(generate_runs(systems=path(DeclaringRaft)))
     events = {(stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger}
     assert events == {("any", ""), ("send", "voted"), ("deliver", "voted"), ("append", "term")}
 
 
+@pytest.mark.slow
 def test_a_protocol_declares_values_that_extend_the_common_ones() -> None:
     options, defaults = [run.system.options for run in generate_runs(systems=path(DeclaringRaft))], Raft.Options()
     assert {chosen["window"] for chosen in options} == {7, defaults.window}
@@ -126,11 +128,13 @@ def test_a_protocol_declares_the_variants_whose_availability_is_measured() -> No
     assert list(estimate.protocol_notes(variants, {wide.title: "3"}, 0.5)) == []
 
 
+@pytest.mark.slow
 def test_a_workload_declares_its_option_values() -> None:
     runs = generate_runs(workloads=path(DeclaringRegister))
     assert {run.workload.options["operations_per_key"] for run in runs} == {11, 12}
 
 
+@pytest.mark.slow
 def test_a_fault_declares_its_option_values_and_can_be_triggered() -> None:
     streams = streams_of(generate_runs(faults=path(DeclaringKill)))
     assert {stream.choices[0].options["target"] for stream in streams if stream.every_seconds} == {"majority"}
@@ -138,6 +142,7 @@ def test_a_fault_declares_its_option_values_and_can_be_triggered() -> None:
     assert durations and all(0.02 <= seconds <= 0.03 for seconds in durations)
 
 
+@pytest.mark.slow
 def test_a_fault_that_kills_replicas_is_used_for_staggered_crashes() -> None:
     streams = streams_of(generate_runs(faults=path(DeclaringKill)))
     crashes = {
@@ -146,6 +151,7 @@ def test_a_fault_that_kills_replicas_is_used_for_staggered_crashes() -> None:
     assert crashes == {(path(DeclaringKill), "leader"), (path(DeclaringKill), "all")}
 
 
+@pytest.mark.slow
 def test_a_fault_that_isolates_replicas_is_aimed_at_the_leader() -> None:
     name = path(IsolatingReset)
     runs = generate_runs(faults=name, explore={"triggers": {name: ["isolate-leader"]}})
@@ -154,6 +160,7 @@ def test_a_fault_that_isolates_replicas_is_aimed_at_the_leader() -> None:
     assert {run.simulation.minority for run in runs} == {"killed", "isolated"}
 
 
+@pytest.mark.slow
 def test_an_event_injects_a_fault_of_a_user() -> None:
     name = path(DeclaringKill)
     runs = generate_runs(faults=name, explore={"triggers": {name: ["send append"]}, "network": False})

@@ -57,6 +57,7 @@ def test_without_a_finding_every_case_gets_all_its_runs() -> None:
     assert exploration.outcome().exit_code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jobs", [1, 7])
 def test_a_case_ends_with_the_first_seed_that_has_a_finding_in_whatever_order_runs_end(jobs: int) -> None:
     exploration, found = explore(fake_runs.stale_from_12_on, jobs=jobs, runs=1000)
@@ -82,6 +83,7 @@ def test_any_executor_will_do() -> None:
             assert exploration.cases[0].runs == 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jobs", [1, 7])
 def test_with_keep_going_the_first_finding_of_each_kind_is_reported_and_the_others_are_counted(jobs: int) -> None:
     exploration, found = explore(fake_runs.stale_from_12_on, jobs=jobs, runs=40, keep_going=True)
@@ -104,12 +106,14 @@ def test_a_finding_of_one_case_does_not_end_the_others() -> None:
     assert [case.runs for case in exploration.cases] == [20, 3]
 
 
+@pytest.mark.slow
 def test_the_minutes_of_the_budget_end_it() -> None:
     exploration, _ = explore(fake_runs.slow, minutes=0.005)
     assert exploration.cases[0].runs >= 1
     assert exploration.seconds >= 0.3
 
 
+@pytest.mark.slow
 def test_an_interrupt_ends_it() -> None:
     exploration = Exploration(
         [spec_of()],
@@ -130,6 +134,7 @@ def test_an_interrupt_ends_it() -> None:
     assert exploration.outcome().exit_code == 130
 
 
+@pytest.mark.slow
 def test_a_case_that_expects_a_violation_needs_one() -> None:
     violation, _ = explore(fake_runs.stale_from_12_on, spec_of(expect="violation"), runs=20)
     assert violation.outcome().exit_code == 0
@@ -167,6 +172,7 @@ def test_at_least_one_case_is_needed() -> None:
         Exploration([], ExplorationBudget(runs=1), jobs=1)
 
 
+@pytest.mark.slow
 def test_the_summary_has_the_commands_that_repeat_and_shrink_a_finding() -> None:
     exploration, _ = explore(fake_runs.stale_from_12_on, runs=20)
     exploration.cases[0].findings[STALE].directory = "results/c/a run"

@@ -117,7 +117,7 @@ def test_the_run_of_a_finding_is_saved_and_can_be_repeated(tmp_path: Path) -> No
     assert repeated.read_bytes() == (directory / "history.jsonl").read_bytes()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     campaign = campaign_in(tmp_path, FLAWED.replace("[majority-off-by-one]", "[]").replace("violation", "valid"))
     result = rashomon("explore", campaign, "--runs", 3, "--jobs", 1, "--json", "--results", tmp_path / "results")
@@ -131,6 +131,7 @@ def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     assert sum(row.get("ok", 0) for row in coverage["operations"].values()) > 30
 
 
+@pytest.mark.slow
 def test_a_dry_run_prints_the_generated_run(tmp_path: Path) -> None:
     result = rashomon("explore", campaign_in(tmp_path), "--seed", 1742, "--dry-run")
     assert result.exit_code == 0
@@ -138,6 +139,7 @@ def test_a_dry_run_prints_the_generated_run(tmp_path: Path) -> None:
     assert "seed: 1742" in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "part"),
     [
@@ -154,6 +156,7 @@ def test_impossible_arguments_are_one_sentence_and_code_3(tmp_path: Path, argume
     assert len(result.output.splitlines()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "part"),
     [
@@ -171,6 +174,7 @@ def test_errors_in_a_campaign_are_reported_with_their_line(tmp_path: Path, line:
     assert "campaign.yaml:9: " in result.output
 
 
+@pytest.mark.slow
 def test_a_campaign_without_faults_has_the_default_ones_and_its_seeds_are_one_case(tmp_path: Path) -> None:
     (case,) = load_simulated_cases(campaign_in(tmp_path, "systems: multi-paxos\nseeds: [7, 8, 9]\n"))
     assert (case.seed, case.case) == (7, snapshot("multi-paxos, register, everything"))
@@ -181,6 +185,7 @@ def test_a_campaign_without_faults_has_the_default_ones_and_its_seeds_are_one_ca
     assert calm.nemesis.streams == []
 
 
+@pytest.mark.slow
 def test_a_finding_that_is_not_reproduced_is_reported(tmp_path: Path) -> None:
     found = DistinctFinding(FindingKind("linearizable", "stale read"), "it was stale", 1)
     tally = CaseResult(spec_of(cluster="simulated", duration_seconds=1.0), 1)
@@ -189,7 +194,7 @@ def test_a_finding_that_is_not_reproduced_is_reported(tmp_path: Path) -> None:
     assert found.directory is not None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_leaves_a_summary(tmp_path: Path) -> None:
     campaign = campaign_in(tmp_path, FLAWED.replace("[majority-off-by-one]", "[]").replace("violation", "valid"))
     results = tmp_path / "results"
@@ -229,6 +234,7 @@ class DerivedProtocol(PrimaryBackup):
     """A protocol that makes the same promises as primary-backup."""
 
 
+@pytest.mark.slow
 def test_a_file_that_names_only_a_protocol_gets_what_it_promises_to_survive(tmp_path: Path) -> None:
     path = tmp_path / "derived.yaml"
     path.write_text(f"systems: ['{__name__}:DerivedProtocol', raft]\nmachine: queue\n", "utf-8")

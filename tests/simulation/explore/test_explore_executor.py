@@ -24,6 +24,8 @@ from tests.support.snapshots import message_contains, wording
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.long
+
 
 def carry_out(
     function: Callable[[int], int], numbers: range, max_workers: int, timeout_seconds: float = 60.0
@@ -39,32 +41,27 @@ def carry_out(
     }
 
 
-@pytest.mark.slow
 def test_every_call_has_its_result() -> None:
     assert carry_out(tasks.double, range(200), max_workers=2) == {number: 2 * number for number in range(200)}
 
 
-@pytest.mark.slow
 def test_a_process_that_dies_takes_one_call_with_it() -> None:
     results = carry_out(tasks.sevens_die, range(20), max_workers=1)
     died = "its process died (exit code 9)"
     assert results == {number: died if number in (7, 17) else 2 * number for number in range(20)}
 
 
-@pytest.mark.slow
 def test_an_endless_call_is_ended() -> None:
     results = carry_out(tasks.sevens_never_end, range(6, 9), max_workers=1, timeout_seconds=1.0)
     assert results == {6: 12, 7: snapshot("it did not end within 1 s"), 8: 16}
 
 
-@pytest.mark.slow
 def test_an_exception_is_described_by_its_traceback() -> None:
     text = carry_out(tasks.timeout_error, range(1), max_workers=1)[0]
     assert isinstance(text, str)
     assert "in timeout_error" in text and wording(text).endswith(snapshot("TimeoutError: of the function itself\n"))
 
 
-@pytest.mark.slow
 def test_leaving_the_block_ends_processes_that_are_busy() -> None:
     with LocalExecutor(1, 60.0, tasks.own_pid) as executor:
         pid = executor.submit(tasks.own_pid).result(60)
@@ -74,7 +71,6 @@ def test_leaving_the_block_ends_processes_that_are_busy() -> None:
     assert not is_alive(worker)
 
 
-@pytest.mark.slow
 def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
     with LocalExecutor(1, 60.0, tasks.own_pid) as executor:
         before = signal.pthread_sigmask(signal.SIG_BLOCK, ())
@@ -86,7 +82,6 @@ def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
         assert signal.SIGINT not in before, "this process still receives it"
 
 
-@pytest.mark.long
 def test_an_exploration_whose_processes_all_die_is_ended() -> None:
     exploration = Exploration([spec_of()], ExplorationBudget(runs=20), jobs=1, run_function=fake_runs.process_dies)
     with pytest.raises(
@@ -109,7 +104,6 @@ if __name__ == "__main__":
 """
 
 
-@pytest.mark.slow
 def test_processes_end_with_their_parent_even_if_it_is_killed() -> None:
     parent = subprocess.Popen([sys.executable, "-c", _PARENT], stdout=subprocess.PIPE, text=True)
     try:

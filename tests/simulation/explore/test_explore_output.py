@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
+import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
@@ -37,6 +38,7 @@ def text(out: Console) -> str:
     return out.file.getvalue()
 
 
+@pytest.mark.slow
 def test_the_live_display_counts_runs_and_findings() -> None:
     exploration, out = explored(), shown(100)
     out.print(live_view(exploration))
@@ -46,6 +48,7 @@ def test_the_live_display_counts_runs_and_findings() -> None:
     assert snapshot("operations ok 4,000, fail 0, info 0") in wording(text(out))
 
 
+@pytest.mark.slow
 def test_where_there_is_no_terminal_a_line_comes_now_and_then() -> None:
     exploration, out = explored(), shown(100)
     with LiveDisplay(out, lambda: "", lambda: format_progress(exploration)) as display:
@@ -58,6 +61,7 @@ def test_where_there_is_no_terminal_a_line_comes_now_and_then() -> None:
     assert text(out).count("40 runs, ") == 1
 
 
+@pytest.mark.slow
 def test_the_summary_has_the_verdict_and_why() -> None:
     exploration = explored()
     for width in (60, 100, 200):
@@ -79,6 +83,7 @@ def test_coverage_adds_up() -> None:
     assert describe_coverage(first)[0] == snapshot("hit follower: pause 1; leader: kill 5")
 
 
+@pytest.mark.slow
 def test_the_summary_says_what_its_counts_are() -> None:
     exploration, out = explored(), shown(100)
     coverage = exploration.cases[0].coverage

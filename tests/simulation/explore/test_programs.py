@@ -88,6 +88,7 @@ def test_kills_duplicates_and_clock_faults_are_opt_in(tmp_path: Path, keys: dict
     assert not any(run.simulation.duplicated or run.simulation.old_copies or run.clients.attempts > 1 for run in runs)
 
 
+@pytest.mark.long
 def test_the_faults_of_the_command_line_are_triggered_by_the_programs_messages(tmp_path: Path) -> None:
     faults = campaign_faults(["partition", "kill"], 2, 10, 1)
     case = learn_from_trial(case_of(tmp_path, id_node(tmp_path), faults=faults))
@@ -96,6 +97,7 @@ def test_the_faults_of_the_command_line_are_triggered_by_the_programs_messages(t
     assert triggered == {(fault, kind) for fault in ("partition", "kill", "message-loss") for kind in ("issued", "")}
 
 
+@pytest.mark.long
 def test_a_program_that_cannot_be_traced_needs_real_time(tmp_path: Path) -> None:
     with pytest.raises(NeedsRealTime):
         learn_from_trial(case_of(tmp_path, id_node(tmp_path, "untraceable")))
@@ -155,6 +157,7 @@ def test_an_opt_in_fault_reveals_its_bug(tmp_path: Path, bug: str, fault: dict[s
     assert shrunk.after.faults + shrunk.after.messages > 0
 
 
+@pytest.mark.long
 def test_an_eventual_workload_keeps_its_quiet_period(tmp_path: Path) -> None:
     keys = {"workloads": {"broadcast": {"quiet_seconds": 2}}, "replicas": 3, "faults": PARTITION}
     shrunk = shrink_soundly(case_of(tmp_path, program("c/broadcast", "no-retries"), **keys))
@@ -175,6 +178,7 @@ def test_message_faults_end_before_the_quiet_period(tmp_path: Path, delivery: st
     assert check_run(spec, simulated) == ((), ())
 
 
+@pytest.mark.long
 def test_a_smaller_run_polls_only_offsets_that_its_client_has_reached(tmp_path: Path) -> None:
     def polled_offsets(spec: RunSpec) -> list[int]:
         polls = [event for event in simulate(spec).events if (event["type"], event["f"]) == ("invoke", "poll")]
@@ -189,6 +193,7 @@ def test_a_smaller_run_polls_only_offsets_that_its_client_has_reached(tmp_path: 
     assert set(polled_offsets(with_scenario(spec, operations=without_sends))) == {0}
 
 
+@pytest.mark.long
 def test_faults_hit_the_leader_when_it_acknowledges_an_update(tmp_path: Path) -> None:
     keys = {"workloads": "lin-kv", "replicas": 3, "faults": "partition", "duration_seconds": 4}
     case = learn_from_trial(case_of(tmp_path, program("go/lin-kv"), **keys))

@@ -55,6 +55,7 @@ def explore(tmp_path, monkeypatch):
     return invoke
 
 
+@pytest.mark.slow
 def test_failed_seeds_come_first_and_survive_a_fix(explore):
     explore = partial(explore, "--runs", "4")
     assert explore(failing=[6])[0] == [1, 2, 3, 4]
@@ -75,6 +76,7 @@ def test_a_seed_option_runs_exactly_these_seeds_and_records_only_failures(explor
     assert explore("--runs", "2")[0] == [51, 3, 4]
 
 
+@pytest.mark.slow
 def test_a_fresh_checkout_with_other_line_endings_resumes(explore, tmp_path, monkeypatch):
     explore("--runs", "2")
     monkeypatch.chdir((tmp_path / "first").rename(tmp_path / "second"))
@@ -84,6 +86,7 @@ def test_a_fresh_checkout_with_other_line_endings_resumes(explore, tmp_path, mon
     assert seeds == [3, 4] and "resuming at seed 3" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "reason"), [("{", "the file is damaged"), ('{"format": 9}', "another version")])
 def test_an_unreadable_exploration_is_reported_and_kept(explore, text, reason):
     explore("--runs", "1")
@@ -94,6 +97,7 @@ def test_an_unreadable_exploration_is_reported_and_kept(explore, text, reason):
     assert saved.read_text() == text
 
 
+@pytest.mark.slow
 def test_the_findings_of_earlier_versions_are_tried_up_to_a_limit(explore):
     explore("--runs", "1")
     (saved,) = Path().glob("results/*/*/explore.json")
@@ -105,6 +109,7 @@ def test_the_findings_of_earlier_versions_are_tried_up_to_a_limit(explore):
     assert explore("--runs", "1")[0] == [*range(100, 100 + MAX_REGRESSION_SEEDS), 1]
 
 
+@pytest.mark.slow
 def test_a_seed_of_an_earlier_generator_is_not_called_a_test_of_the_fix(explore):
     explore("--runs", "1", failing=[1])
     (saved,) = Path().glob("results/*/*/explore.json")
@@ -120,6 +125,7 @@ def test_a_seed_of_an_earlier_generator_is_not_called_a_test_of_the_fix(explore)
     assert "1 now passing" in explore("--runs", "1")[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("generator", "state"), [(GENERATOR_VERSION, "gone"), (1, "new")])
 def test_only_a_seed_of_the_same_generator_clears_a_finding_on_the_home_page(explore, generator, state):
     explore("--runs", "1", failing=[1])

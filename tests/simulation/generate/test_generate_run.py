@@ -67,7 +67,7 @@ SWARM_SEEDS = [seed for seed in range(400) if not is_aimed(ExploreSpec(), seed)]
 """Seeds whose runs do not aim at rare events."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_depends_on_case_and_seed_alone() -> None:
     case = case_with(*DEFAULT_FAULTS)
     assert [generate_run(case, seed) for seed in SEEDS] == [generate_run(case, seed) for seed in SEEDS]
@@ -82,7 +82,7 @@ def test_a_generated_run_is_an_ordinary_run() -> None:
     assert (spec.seed, spec.cluster, spec.explore) == (1742, "simulated", None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_generated_fault_is_supported_by_the_cluster() -> None:
     for protocol in ("multi-paxos", "primary-backup"):
         case = case_with(*FAULTS, system={"name": protocol})
@@ -99,7 +99,7 @@ def test_every_generated_fault_is_supported_by_the_cluster() -> None:
             )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_runs_have_subsets_of_the_faults() -> None:
     case = case_with(*DEFAULT_FAULTS)
     sets = [frozenset(choice.fault for choice in choices_of(generate_run(case, seed))) for seed in SWARM_SEEDS]
@@ -110,13 +110,14 @@ def test_runs_have_subsets_of_the_faults() -> None:
     assert sorted(map(len, sets))[len(sets) // 2] <= 4, "most runs have few faults: under many a cluster gets nowhere"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_faults_of_the_case_are_generated() -> None:
     case = case_with("kill", "pause")
     assert {choice.fault for seed in SEEDS for choice in choices_of(generate_run(case, seed))} == {"kill", "pause"}
     assert not any(choices_of(generate_run(case_with(), seed)) for seed in SEEDS)
 
 
+@pytest.mark.slow
 def test_options_that_the_campaign_sets_stay() -> None:
     case = case_with(("kill", {"target": "minority"}), ("partition", {"shape": "ring"}))
     seen: Counter[str] = Counter()
@@ -130,6 +131,7 @@ def test_options_that_the_campaign_sets_stay() -> None:
     assert seen["drop"] > 10 < seen["refuse"]
 
 
+@pytest.mark.slow
 def test_options_that_the_campaign_states_stay_also_if_they_are_the_defaults(tmp_path: Path) -> None:
     path = tmp_path / "stated.yaml"
     path.write_text(
@@ -155,7 +157,7 @@ def test_options_that_the_campaign_states_stay_also_if_they_are_the_defaults(tmp
             assert choice.options[option] == value
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_one_more_fault_changes_nothing_else() -> None:
     for seed in SEEDS:
         few, more = (
@@ -172,7 +174,7 @@ def test_one_more_fault_changes_nothing_else() -> None:
         assert options[0] == options[1] or not options[1] or len(choices[0]) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_has_two_replicas_up_to_the_number_of_the_case() -> None:
     assert {generate_run(case_with(), seed).replicas for seed in SEEDS} == {2, 3, 4, 5}
     assert {generate_run(case_with(replicas=3), seed).replicas for seed in SEEDS} == {2, 3}
@@ -180,13 +182,14 @@ def test_a_run_has_two_replicas_up_to_the_number_of_the_case() -> None:
     assert {generate_run(case_with(explore={"replicas": [2, 7]}), seed).replicas for seed in SEEDS} == {2, 7}
 
 
+@pytest.mark.slow
 def test_a_run_lasts_five_seconds_up_to_the_duration_of_the_case() -> None:
     lengths = [generate_run(case_with(), seed).duration_seconds for seed in SEEDS]
     assert 5 <= min(lengths) < 7 < 13 < max(lengths) <= 15
     assert {generate_run(case_with(duration_seconds=0.04), seed).duration_seconds for seed in range(10)} == {0.04}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_all_timeouts_are_changed_by_the_same_factor() -> None:
     timeouts = set()
     for seed in SEEDS:
@@ -201,6 +204,7 @@ def test_all_timeouts_are_changed_by_the_same_factor() -> None:
     assert not any("failure_timeout_seconds" in options for options in unchanged)
 
 
+@pytest.mark.slow
 def test_options_of_the_protocol_are_chosen_from_the_values_in_the_campaign() -> None:
     protocol = {"name": "multi-paxos", "options": {"window": 3, "snapshot_every": 1000}, "bugs": ["sync-skipped"]}
     case = case_with(system=protocol, explore={"options": {"answer_seconds": [1.0, 2.0]}})
@@ -211,7 +215,7 @@ def test_options_of_the_protocol_are_chosen_from_the_values_in_the_campaign() ->
     assert all(generated_spec.bugs == ["sync-skipped"] for generated_spec in generated)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_network_is_randomized_unless_the_campaign_sets_it() -> None:
     generated = [generate_run(case_with(), seed).simulation for seed in SWARM_SEEDS]
     for field in ("lost", "duplicated", "late", "overtaking", "clock_drift"):
@@ -229,7 +233,7 @@ def test_the_network_is_randomized_unless_the_campaign_sets_it() -> None:
     assert all(generate_run(fixed_network, seed).simulation == fixed_network.simulation for seed in SEEDS)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
     def generated(*faults: Any) -> set[str]:
         return {generate_run(case_with(*faults), seed).simulation.minority for seed in SEEDS}
@@ -240,7 +244,7 @@ def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
     assert generated(("partition", {"shape": "one-way", "direction": "incoming"})) == {"killed", "deaf"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_clients_are_randomized_within_the_limits_of_the_case() -> None:
     for seed in SEEDS:
         clients = generate_run(
@@ -258,7 +262,7 @@ def test_clients_are_randomized_within_the_limits_of_the_case() -> None:
     assert {(spec.clients.mode, spec.replicas) for spec in named} == {("n4", 4), ("n4", 5)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
     runs = [generate_run(case_with("partition"), seed) for seed in range(1, 1001)]
     slow = [run for run in runs if run.clients.bursts_at and run.simulation.delay_ms > 20]
@@ -269,6 +273,7 @@ def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
     assert {generate_run(far, seed).clients.timeout_seconds for seed in SEEDS} == {far.clients.timeout_seconds}
 
 
+@pytest.mark.slow
 def test_no_equal_values_are_generated_for_a_checker_that_skips_their_keys() -> None:
     case = case_with("kill")
     assert any(generate_run(case, seed).workload.options.get("near_values") for seed in SEEDS)
@@ -276,7 +281,7 @@ def test_no_equal_values_are_generated_for_a_checker_that_skips_their_keys() -> 
     assert not any(generate_run(measured, seed).workload.options.get("near_values") for seed in SEEDS)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
     def heartbeats(delay_ms: float) -> set[float]:
         case = case_with("kill").model_copy(update={"simulation": SimulationSpec(delay_ms=delay_ms)})
@@ -285,7 +290,7 @@ def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
     assert sorted(heartbeats(110)) == sorted(heartbeats(1))[2:]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:
     generated = [run for seed in SEEDS if (run := generate_run(case_with("partition"), seed)).clients.bursts_at]
     assert generated
@@ -329,6 +334,7 @@ def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:
         assert set(options) <= set(WORKLOADS[workload].Options.model_fields), workload
 
 
+@pytest.mark.slow
 def test_clocks_drift_less_than_a_very_small_bound() -> None:
     case = case_with(
         "kill", system={"name": "leased-primary", "options": {"max_drift": 0.0005}, "stated": ["max_drift"]}
@@ -336,6 +342,7 @@ def test_clocks_drift_less_than_a_very_small_bound() -> None:
     assert 0 < max(generate_run(case, seed).simulation.clock_drift for seed in range(40)) < 0.0005
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("group_options", "bound"), first_is_fast([({}, 0.1), ({"max_drift": 0.01}, 0.01)]))
 def test_clocks_drift_less_than_the_bound_of_a_groups_leases(group_options: dict[str, float], bound: float) -> None:
     options = {"groups": "primary-backup", "group_options": group_options}

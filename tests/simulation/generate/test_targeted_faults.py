@@ -27,7 +27,7 @@ def triggered_streams(case: RunSpec) -> list[FaultStream]:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     case = case_with(*DEFAULT_FAULTS, system={"name": "raft"})
     generated = [generate_run(case, seed) for seed in SEEDS]
@@ -50,7 +50,7 @@ def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     assert {trigger.hits for trigger in triggers} == {"replica", "peer", "target"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_partitions_of_every_shape_outlast_a_long_lease() -> None:
     case = case_with("partition", system={"name": "cached", "options": {"lease_seconds": 20}}, duration_seconds=60.0)
     longer = [choice for stream in triggered_streams(case) for choice in stream.choices if choice.for_seconds > 25]
@@ -76,7 +76,7 @@ def test_the_scenario_of_a_generated_run_has_the_same_operations(protocol: str, 
     assert operations(simulate(as_scenario(run, original), until_ns=until_ns)) == operations(original) != []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_targets_that_the_campaign_sets_stay() -> None:
     faults: list[Any] = [("kill", {"target": "follower"}), ("partition", {"shape": "ring"})]
     for seed in SEEDS:
@@ -86,7 +86,7 @@ def test_targets_that_the_campaign_sets_stay() -> None:
             assert options.get("shape") == "ring" or options["target"] == "follower"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_campaign_may_give_the_triggers_or_none() -> None:
     assert not triggered_streams(case_with("kill", explore={"triggers": {}}))
     given = triggered_streams(case_with("kill", "pause", explore={"triggers": {"kill": ["send accept", "append"]}}))
@@ -98,7 +98,7 @@ def test_a_campaign_may_give_the_triggers_or_none() -> None:
     assert len(given) > 1.6 * len(SEEDS)  # both in most runs
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_other_partition_overlaps_the_isolation_of_the_leader() -> None:
     found = 0
     for seed in SEEDS:
@@ -119,7 +119,7 @@ def staggered_crashes(*faults: Any) -> list[list[PlannedInjection]]:
     return [plan_injections(streams, MIN_SECONDS, 0) for streams in fixed if streams]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_without_partitions_some_runs_kill_the_leader_and_then_all_and_restart_them_together() -> None:
     crashes = staggered_crashes("kill", "latency")
     assert 0.03 * len(SEEDS) < len(crashes) < 0.2 * len(SEEDS)
@@ -136,7 +136,7 @@ def is_isolated_leader(stream: FaultStream) -> bool:
     return choice.fault == "partition" and options.items() <= choice.options.items() and choice.for_seconds >= 3.0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_campaign_may_request_an_isolated_leader() -> None:
     case = case_with("partition", explore={"triggers": {"partition": ["isolate-leader"]}})
     longest = [

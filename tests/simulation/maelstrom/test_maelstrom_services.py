@@ -48,6 +48,7 @@ def test_the_names_are_those_of_the_services() -> None:
     assert tuple(make_services(1)) == SERVICE_NAMES
 
 
+@pytest.mark.slow
 def test_lin_kv_is_linearizable() -> None:
     assert check(history_of("lin-kv", 1, 500), "register").verdict == "valid"
 

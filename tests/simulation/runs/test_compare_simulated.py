@@ -19,6 +19,8 @@ from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.snapshots import wording
 
+pytestmark = pytest.mark.long
+
 Lines = list[dict[str, Any]]
 
 
@@ -46,7 +48,6 @@ def with_field(field: str, value: Any) -> Callable[[Lines], Lines]:
     return lambda lines: [{**line, field: value} if field in line else line for line in lines]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "change", "code", "printed"),
     [
@@ -85,7 +86,6 @@ def test_only_what_clients_saw_and_the_faults_decide(
     assert printed in wording(" ".join(capsys.readouterr().out.split()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["replay", "shrink"])
 def test_a_run_of_another_release_is_rejected_with_the_name_of_that_release(
     stored: Path, tmp_path: Path, command: str
@@ -97,7 +97,6 @@ def test_a_run_of_another_release_is_rejected_with_the_name_of_that_release(
     assert snapshot("Rashomon 0.7.3 recorded this simulated run") in wording(" ".join(result.output.split()))
 
 
-@pytest.mark.slow
 def test_a_scenario_of_another_release_is_replayed_whatever_its_keys_are(tmp_path: Path) -> None:
     operations = [
         {"at_seconds": 2, "process": 0, "replica": "n1", "f": "transaction", "key": "", "value": [["append", "x", 1]]}

@@ -13,6 +13,8 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.simulator.run import simulate
 from tests.support.tiers import first_is_fast
 
+pytestmark = pytest.mark.slow
+
 STORE = "tests.support.last_writer_wins:LastWriterWins"
 STORM = [
     {"partition": {"first_seconds": 0.4, "every_seconds": 1.5, "for_seconds": 1}},
@@ -63,7 +65,7 @@ def test_a_correct_store_is_valid(clock, mode, seed):
     assert {operation.result for operation in pair_events(events).operations if operation.f == "delete"} == {None}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.usefixtures("eventual")
 @pytest.mark.parametrize("seed", range(1, 4))
 @pytest.mark.parametrize(
@@ -78,7 +80,7 @@ def test_a_broken_store_is_found(flaw, faults, expected, seed):
     assert run({STORE: {"flaw": flaw, "clock": "lamport"}}, faults, seed)[0] == expected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("consistency", ["eventual", "linearizable"])
 def test_a_run_reports_both_its_lost_writes_and_its_resurrected_keys(monkeypatch, consistency):
     monkeypatch.setattr(BuiltinReplicas, "consistency", consistency)
@@ -86,7 +88,7 @@ def test_a_run_reports_both_its_lost_writes_and_its_resurrected_keys(monkeypatch
     assert anomalies >= {"lost write", "resurrected key"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", [name for name in PROTOCOLS.paths if not PROTOCOLS[name].unsupported_reason(KeyValue)])
 def test_every_protocol_for_keys_can_delete(name):
     _, results, events = run(

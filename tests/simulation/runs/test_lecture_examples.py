@@ -20,11 +20,12 @@ from rashomon.simulation.simulator.run import simulate
 from tests.support import ROOT
 from tests.support.simulations import STORM, simulated_spec
 
+pytestmark = pytest.mark.slow
+
 EXAMPLES = "rashomon.node.examples"
 TOTAL_ORDER = f"{EXAMPLES}.total_order:TotalOrder"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("spec", load_campaign(ROOT / "campaigns" / "consistency.yaml"), ids=lambda spec: spec.case)
 def test_report_and_command_name_the_model_that_the_scenario_is_named_after(spec: RunSpec, tmp_path: Path) -> None:
     assert spec.scenario is not None
@@ -51,7 +52,6 @@ def stormy(system: dict[str, object], workload: str, seed: int, liveness_seconds
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("workload", "seed"), [("log", 1), ("log", 2), ("counter", 3), ("write-once", 4)])
 def test_consensus_per_slot_gives_a_total_order_under_faults(workload: str, seed: int) -> None:
     spec = stormy({"name": TOTAL_ORDER, "options": {"snapshot_every": 20}}, workload, seed, 20.0)

@@ -22,6 +22,8 @@ from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.simulation.simulator.run import simulate
 from tests.support.snapshots import wording
 
+pytestmark = pytest.mark.slow
+
 SCRIPT: dict[str, Any] = {
     "operations": [
         {"at_seconds": 0.5, "process": 0, "replica": "n1", "f": "write", "key": "k", "value": 1},
@@ -67,7 +69,6 @@ def saved(spec: RunSpec, directory: Path) -> Path:
     return directory
 
 
-@pytest.mark.slow
 def test_the_order_is_that_of_the_simulated_run() -> None:
     seen = check_run(spec(), simulate(spec()))[0]
     assert "linearizable" in {finding.kind.checker for finding in seen}, (
@@ -117,7 +118,7 @@ def outcome(*anomalies: str) -> RunResult:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_runs_that_show_the_bug_are_counted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -158,7 +159,7 @@ def test_the_command_says_what_real_replicas_cannot_repeat(
     assert snapshot("came from the internal state of simulated replicas") in wording(said)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) -> None:
     def history(directory: Path, target: str) -> Path:
         event = {"index": 0, "time": 1, "type": "ok", "process": "nemesis", "f": "inject", "fault": "partition"}
@@ -175,7 +176,7 @@ def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) 
     assert not compare_runs(first, by_time).same
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
     """The order of events decides everything but one race: the second write must reach the isolated leader before it steps
     down. A failure timeout of several seconds leaves enough time for that on a busy machine."""

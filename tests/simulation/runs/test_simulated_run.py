@@ -21,6 +21,8 @@ from rashomon.harness.spec.run import RunSpec
 from tests.support.simulations import STORM, simulated_spec
 from tests.support.snapshots import wording
 
+pytestmark = pytest.mark.slow
+
 LOSES_WRITES: dict[str, Any] = {
     "system": {"name": "primary-backup", "options": {"replication": "async"}},
     "nemesis": {
@@ -41,7 +43,7 @@ def lines_of(path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_simulated_run_leaves_the_usual_files(tmp_path: Path) -> None:
     results = carried_out(simulated_spec(nemesis=STORM, duration_seconds=3.0), tmp_path)
     assert (results["verdict"], results["error"], results["cluster"]) == ("valid", None, "simulated")
@@ -55,7 +57,7 @@ def test_a_simulated_run_leaves_the_usual_files(tmp_path: Path) -> None:
     assert read_spec(tmp_path).cluster == "simulated"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_with_a_finding_leaves_its_trace_up_to_there(tmp_path: Path) -> None:
     for seed in range(10):
         results = carried_out(simulated_spec(**LOSES_WRITES, seed=seed), tmp_path / str(seed))
@@ -76,7 +78,7 @@ def test_a_run_with_a_finding_leaves_its_trace_up_to_there(tmp_path: Path) -> No
     assert all("byte-identical" in sentence for sentence in comparison.sentences)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_first_line_that_differs_is_named(tmp_path: Path) -> None:
     for name in ("one", "other", "short"):
         carried_out(simulated_spec(duration_seconds=0.5), tmp_path / name)
@@ -93,7 +95,7 @@ def test_the_first_line_that_differs_is_named(tmp_path: Path) -> None:
     assert compare_runs(tmp_path / "one", tmp_path / "one").same
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_partial_history_of_an_interrupted_run_is_checked(tmp_path: Path) -> None:
     interrupt = threading.Event()
 
@@ -139,7 +141,7 @@ def rashomon(*arguments: str) -> tuple[int, str]:
     return outcome.exit_code, outcome.output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_any_campaign_runs_simulated_and_is_replayed_exactly(tmp_path: Path) -> None:
     campaign, results = tmp_path / "virtual.yaml", tmp_path / "results"
     campaign.write_text(CAMPAIGN)

@@ -12,6 +12,8 @@ from rashomon.harness.campaign.locate import find_campaign
 from rashomon.simulation.runs.surviving_write import find_surviving_write, without_disks
 from rashomon.simulation.simulator.run import simulate
 
+pytestmark = pytest.mark.slow
+
 KEEP = [
     "leased-primary",
     "log-shipping",
@@ -67,7 +69,7 @@ def test_a_lost_write_was_kept_by_no_replica():
     assert find_surviving_write(spec, result.events, result.trace) is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_without_a_fault_after_the_response_there_is_no_claim():
     for spec in load_campaign(find_campaign(Path("paxos")), Overrides(cluster="simulated")):
         if spec.scenario is not None and spec.expect == "valid":
@@ -75,7 +77,6 @@ def test_without_a_fault_after_the_response_there_is_no_claim():
             assert find_surviving_write(spec, result.events, result.trace) is None, spec.case
 
 
-@pytest.mark.slow
 def test_a_new_role_is_recorded_with_the_time_of_its_change():
     statuses = simulate(scenario("multi-paxos")).statuses
     (takeover,) = [

@@ -59,6 +59,7 @@ def test_messages_as_a_function_of_the_number_of_replicas(few: int, many: int, t
     assert formula({3: Cost({"a": few}, 4), 5: Cost({"a": many}, 4)}) == text
 
 
+@pytest.mark.slow
 def test_the_stored_results_have_every_case_of_the_selftest() -> None:
     rows = [(row.sort, row.title) for row in read(selftest_results.TABLE).rows]
     assert rows == [(case.sort, case.title) for case in cases()], (
@@ -79,6 +80,7 @@ def test_runs_of_the_last_selftest_have_the_same_findings_again(protocol: str) -
             )
 
 
+@pytest.mark.slow
 def test_rows_of_a_new_selftest_replace_the_kept_ones() -> None:
     found = ("linearizable: stale read", "linearizable: lost write", "invariants: a term never goes back")
     old, new = (

@@ -65,17 +65,20 @@ def case_of(protocol: str, name: str) -> Case:
 # The cases
 
 
+@pytest.mark.slow
 def test_there_is_a_case_for_every_bug_of_every_protocol() -> None:
     bugs = {(case.protocol, case.name) for case in cases() if case.sort in ("bug", "harmless")}
     assert bugs == {(protocol, name) for protocol in PROTOCOLS for name in bugs_of(protocol)}
 
 
+@pytest.mark.slow
 def test_there_is_a_case_for_the_promise_of_every_protocol() -> None:
     assert {spec.system.name for spec in promised_cases()} == set(PROTOCOLS)
     correct = {case.protocol: case for case in cases() if case.sort == "correct"}
     assert all(not case.expects_finding and case.spec.expect == "valid" for case in correct.values())
 
 
+@pytest.mark.slow
 def test_a_bug_is_explored_under_the_faults_that_the_protocol_promises_to_survive() -> None:
     with_bug, correct = case_of("primary-backup", "no-idempotence"), case_of("primary-backup", "")
     assert with_bug.spec.system.bugs == ["no-idempotence"]
@@ -84,6 +87,7 @@ def test_a_bug_is_explored_under_the_faults_that_the_protocol_promises_to_surviv
     assert with_bug.title == "primary-backup no-idempotence"
 
 
+@pytest.mark.slow
 def test_the_search_for_a_bug_without_a_hint_is_that_for_the_correct_protocol() -> None:
     case, correct = case_of("raft", "no-log-matching"), case_of("raft", "")
     assert not case.has_hint and case.spec.system.options == correct.spec.system.options
@@ -94,6 +98,7 @@ def test_each_hint_has_its_reason() -> None:
     assert [name for _, name, bug in all_bugs() if bug.has_hint() and not bug.hint_reason] == []
 
 
+@pytest.mark.slow
 def test_options_that_a_bug_needs_and_faults_that_change_members_are_no_hint() -> None:
     pulling, joining = case_of("read-only-replicas", "time-to-live-never-ends"), case_of("raft", "two-changes-at-once")
     assert pulling.spec.system.options["spread"] == "pull" and joining.spec.nemesis.name == "members change"
@@ -108,6 +113,7 @@ def test_with_a_hint_odd_seeds_have_only_the_faults_that_bring_out_the_bug(monke
     assert focus_faults(case, 8) == case
 
 
+@pytest.mark.slow
 def test_what_was_found_with_a_hint_is_marked() -> None:
     chosen = [
         case_of("raft", "retries-applied-twice"),
@@ -122,6 +128,7 @@ def test_what_was_found_with_a_hint_is_marked() -> None:
     ) in wording(page)
 
 
+@pytest.mark.slow
 def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_randomized(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -134,6 +141,7 @@ def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_randomize
         PROTOCOLS["raft"].Options.model_validate(generate_run(case.spec, seed).system.options)
 
 
+@pytest.mark.slow
 def test_a_bug_that_correct_protocols_survive_expects_no_finding() -> None:
     harmless = {name for _, name, bug in all_bugs() if bug.harmless}
     sorts = {(case.protocol, case.name): case.sort for case in cases() if case.name}
@@ -142,6 +150,7 @@ def test_a_bug_that_correct_protocols_survive_expects_no_finding() -> None:
     assert sorts["raft", "retried-under-new-name"] == "bug"
 
 
+@pytest.mark.slow
 def test_protocols_and_bugs_can_be_chosen() -> None:
     few = cases(["raft", "paxos"], ["majority-off-by-one"])
     assert [case.title for case in few] == ["raft majority-off-by-one", "paxos majority-off-by-one"]
@@ -151,6 +160,7 @@ def test_protocols_and_bugs_can_be_chosen() -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
@@ -169,6 +179,7 @@ def test_impossible_arguments_are_rejected_with_one_sentence_and_code_3(argument
     assert result.output.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_a_dry_run_lists_the_cases() -> None:
     result = rashomon("selftest", "--system", "raft", "--dry-run")
     assert result.exit_code == 0
@@ -204,6 +215,7 @@ RAFT = [case_of("raft", "votes-twice"), case_of("raft", "handled-twice"), case_o
 """A bug, a harmless variant, and the correct protocol."""
 
 
+@pytest.mark.slow
 def test_a_finding_of_a_correct_protocol_is_a_false_alarm() -> None:
     selftest, found = run_selftest(fake_runs.stale_from_12_on, RAFT, runs=200)
     assert sorted(found) == [("raft", 12), ("raft handled-twice", 12), ("raft votes-twice", 12)]
@@ -226,6 +238,7 @@ def test_a_bug_without_a_finding_is_not_found() -> None:
     assert exit_code(summary_of([bug, correct], interrupted=True)) == 130
 
 
+@pytest.mark.slow
 def test_a_case_without_a_run_is_unknown() -> None:
     selftest, _ = run_selftest(fake_runs.no_finding, RAFT, runs=50)
     rows = [replace(row, runs=0, verdict="unknown") for row in make_rows(selftest)]
@@ -234,6 +247,7 @@ def test_a_case_without_a_run_is_unknown() -> None:
     assert summarize([replace(rows[0], runs=1)]) == snapshot("0 of 1 found, no false alarm; 1 run")
 
 
+@pytest.mark.slow
 def test_failed_and_undecided_runs_are_neither_valid_nor_findings() -> None:
     selftest, _ = run_selftest(fake_runs.third_raises, RAFT, runs=7)
     assert exit_code(summary_of(make_rows(selftest))) == 4
@@ -241,6 +255,7 @@ def test_failed_and_undecided_runs_are_neither_valid_nor_findings() -> None:
     assert exit_code(summary_of(make_rows(selftest))) == 2
 
 
+@pytest.mark.slow
 def test_a_finding_that_the_same_run_has_without_the_bug_is_a_false_alarm() -> None:
     selftest, _ = run_selftest(fake_runs.stale_from_12_on, RAFT[:1], runs=20)
     selftest.attributions[0] = Attribution("No order explains the operations.", needed_faults=("kill",))
@@ -261,6 +276,7 @@ ROWS = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_the_result_is_read_back_as_it_was_written(tmp_path: Path) -> None:
     summary = summary_of(ROWS, shrunk=True)
     data, page = write(tmp_path / "new", summary)
@@ -304,7 +320,7 @@ def test_late_and_repeated_messages_are_named_among_the_faults_of_a_scenario() -
     assert _faults_of_scenario(ScenarioSpec(messages=messages)) == ("duplicated messages", "late messages")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_faults_that_a_finding_needs_are_found_out() -> None:
     case = case_of("paxos", "sync-skipped")
     attribution = attribute_finding(case.spec, *first_anomaly(case), shrink_seconds=0.0)
@@ -350,7 +366,6 @@ def test_the_command_saves_the_table_and_the_runs_with_findings(tmp_path: Path) 
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_an_interrupted_selftest_saves_the_table_so_far(tmp_path: Path) -> None:
     interrupt = threading.Event()
     interrupt.set()

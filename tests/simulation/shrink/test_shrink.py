@@ -104,6 +104,7 @@ def first_finding(bug: str, seeds: int) -> tuple[RunSpec, FindingKind]:
 # Delta debugging
 
 
+@pytest.mark.slow
 def test_minimize_keeps_exactly_what_is_needed() -> None:
     chance = random.Random("minimize")
     for _ in range(300):
@@ -128,7 +129,7 @@ def test_minimize_leaves_out_everything_if_nothing_is_needed() -> None:
 # Scenarios
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup", "raft"])
 def test_a_scenario_repeats_its_run(protocol: str) -> None:
     """Up to the phases that a scenario doesn't have: healing, recovery and final reads."""
@@ -150,7 +151,7 @@ def test_a_scenario_repeats_its_run(protocol: str) -> None:
     assert len(client_events(again.events)) > 150
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() -> None:
     def stream(fault: str, **options: object) -> FaultStream:
         return FaultStream(choices=[FaultChoice(fault=fault, options=options, for_seconds=1.0)], every_seconds=1.5)
@@ -170,7 +171,7 @@ def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() ->
     assert any(step.get("late_ns", 0) > 1e9 for step in simulated.trace or []), "no old copy arrived"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_truncated_trace_gives_the_same_scenario(monkeypatch: pytest.MonkeyPatch) -> None:
     original = spec(3)
     complete = as_scenario(original, simulate(original, trace=True))
@@ -178,7 +179,7 @@ def test_a_truncated_trace_gives_the_same_scenario(monkeypatch: pytest.MonkeyPat
     assert as_scenario(original, simulate(original, trace=True)).scenario == complete.scenario
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_faults_of_a_scenario_name_their_replicas() -> None:
     original = spec(3)
     script = as_scenario(original, simulate(original, trace=True)).scenario
@@ -187,7 +188,7 @@ def test_faults_of_a_scenario_name_their_replicas() -> None:
     assert any("@" in name for name in script.messages)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_saved_scenario_is_read_back(tmp_path: Path) -> None:
     original = spec(3)
     script = as_scenario(original, simulate(original, trace=True))
@@ -195,6 +196,7 @@ def test_a_saved_scenario_is_read_back(tmp_path: Path) -> None:
     assert read_spec(tmp_path) == script
 
 
+@pytest.mark.slow
 def test_a_cluster_without_requests_is_not_stalled() -> None:
     stuck = spec_of_alone(Sulks, simulation={"liveness_seconds": 5})
     simulated = simulate(stuck, trace=True)
@@ -248,7 +250,7 @@ def shrink_client_finding(run_spec: RunSpec) -> ShrinkResult:
     return shrink(run_spec, kind, limit_seconds=600, max_attempts=90, min_replicas=3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_partition_replaces_lost_messages() -> None:
     lost = {
         f"n1->{peer} {kind} @{at}": "lost" for peer in ("n2", "n3") for kind in ("accept", "heartbeat") for at in _EVERY
@@ -263,7 +265,7 @@ def test_a_partition_replaces_lost_messages() -> None:
 _EVERY = [round(0.9 + 0.05 * number, 2) for number in range(20)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_one_long_fault_replaces_several_short_ones() -> None:
     alone: dict[str, object] = {"shape": "isolate", "target": "n1"}
     cuts = [cut_off(alone, 0.8).model_copy(update={"until_seconds": 1.2}), cut_off(alone, 1.2)]
@@ -271,7 +273,7 @@ def test_one_long_fault_replaces_several_short_ones() -> None:
     assert (shrunk.before.faults, shrunk.after.faults) == (2, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_simpler_fault_replaces_another_one() -> None:
     halves = cut_off({"shape": "halves"}, 0.8)
     shrunk = shrink_client_finding(run_with_bug([halves], {}))
@@ -279,7 +281,7 @@ def test_a_simpler_fault_replaces_another_one() -> None:
     assert fault.fault in ("kill", "pause") or fault.options == {"shape": "isolate", "target": "n1"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_timeouts_become_the_defaults() -> None:
     hasty = run_with_bug([cut_off({"shape": "isolate", "target": "n1"}, 0.8)], {})
     options = {"heartbeat_seconds": 0.05, "failure_timeout_seconds": 0.25, "window": 1}
@@ -301,6 +303,7 @@ PREPARE = {"type": "prepare", "ballot": [3, 1]}
 REQUEST = {"what": "request", "client": "p0", "sequence": 0, "operation": {"f": "read", "key": "k", "value": None}}
 
 
+@pytest.mark.slow
 def test_a_narrative_says_which_replica_did_what() -> None:
     accept = {
         "type": "accept",
@@ -332,6 +335,7 @@ def test_only_the_first_reply_to_a_request_is_shown() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_replicas_that_persist_the_same_record_share_a_line() -> None:
     writes = [
         {"what": "append", "replica": name, "record": {"type": "promise", "ballot": [3, 1]}} for name in ("n2", "n3")
@@ -350,7 +354,7 @@ def test_repeated_lines_are_counted_until_the_next_milestone() -> None:
     assert lines == [f"{line} [3 times]", "p0 sends to n1: read k", f"{line} [2 times]"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup", "raft", "two-phase-commit"])
 def test_every_message_has_a_format(protocol: str) -> None:
     """The format fits all messages and records of a run with many faults."""
@@ -372,7 +376,6 @@ def test_every_message_has_a_format(protocol: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize(
     "bug",
     [
@@ -401,13 +404,14 @@ def budgets_count_cpu_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.simulation.shrink.budget.time", SimpleNamespace(monotonic=time.process_time))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_shrinking_can_be_cancelled() -> None:
     original, kind = first_finding("majority-off-by-one", seeds=60)
     shrunk = shrink(original, kind, cancelled=lambda: True)
     assert shrunk.attempts == 0 and not shrunk.minimal and shrunk.after == shrunk.before
 
 
+@pytest.mark.slow
 def test_a_run_without_a_finding_is_not_shrunk() -> None:
     calm = spec(1, nemesis=NemesisSpec(), simulation=SimulationSpec(), duration_seconds=2.0)
     with pytest.raises(NotReproduced, match="no finding"):
@@ -426,7 +430,7 @@ def long_run(seconds: float) -> RunSpec:
     return spec(1, "replies-before-sync", clients=ClientsSpec(concurrency=10), duration_seconds=seconds)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
     requested = itertools.count()
@@ -434,7 +438,7 @@ def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: p
         shrink(long_run(36_000), FindingKind("linearizable", "lost write"), cancelled=lambda: next(requested) > 3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
     with pytest.raises(
@@ -443,7 +447,7 @@ def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest
         shrink(long_run(36_000), FindingKind("linearizable", "purple"), limit_seconds=1.0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_passes_end_at_once_when_the_budget_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a scenario with thousands of operations, continuing to prepare attempts would take minutes."""
     original, _ = first_finding("majority-off-by-one", seeds=60)
@@ -473,7 +477,7 @@ def save_with_results(directory: Path, original: RunSpec, operations: int) -> Fi
     return found[0].kind
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     original, _ = first_finding("majority-off-by-one", seeds=60)
     kind = save_with_results(tmp_path / "run", original, 56_692)
@@ -494,7 +498,7 @@ def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypat
     assert ends[0] is not None and ends[0] < original.duration_seconds * 1e9
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -509,8 +513,6 @@ def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then
     assert snapshot("interrupted before the run was simulated") in wording(outcome.output)
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     original, _ = first_finding("majority-off-by-one", seeds=60)
     kind = save_with_results(tmp_path / "run", original, 56_692)
@@ -550,6 +552,7 @@ def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(t
     assert list(read_history(shrunk / "history.jsonl"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "arguments", "entries"),
     first_is_fast(
@@ -593,6 +596,7 @@ def test_a_run_with_a_finding_prints_the_commands_that_repeat_and_shrink_it(
     assert entries == trace_lines
 
 
+@pytest.mark.slow
 def test_an_unknown_kind_of_finding_is_rejected_with_the_kinds_of_the_run(tmp_path: Path) -> None:
     original, _ = first_finding("majority-off-by-one", seeds=60)
     directory = tmp_path / "run"

@@ -48,7 +48,7 @@ def similar_run(original: RunSpec, number: int, min_replicas: int = 1) -> RunSpe
     return generate_similar_run(original, number, ProtocolShrinker.similar_run_seconds, min_replicas)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_similar_run_is_small_and_has_nothing_new() -> None:
     large = spec(7, replicas=5)
     pool = {(choice.fault, str(choice.options)) for stream in large.nemesis.streams for choice in stream.choices}
@@ -77,6 +77,7 @@ def test_a_similar_run_depends_on_the_run_and_a_number_alone() -> None:
     assert similar_run(large, 3).seed != similar_run(spec(8), 3).seed
 
 
+@pytest.mark.slow
 def test_a_similar_run_has_at_least_the_requested_replicas() -> None:
     assert {similar_run(spec(7, replicas=5), number, min_replicas=4).replicas for number in range(50)} == {
         4,
@@ -115,7 +116,7 @@ SCRIPT = ScenarioSpec(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("fewer_faults", [False, True])
 def test_a_perturbed_scenario_has_fewer_items_and_no_new_ones(fewer_faults: bool) -> None:
     whole = spec(1, nemesis={"name": "scenario"}, scenario=SCRIPT)
@@ -157,6 +158,7 @@ def test_a_scenario_for_fewer_replicas_names_no_others() -> None:
     assert keep_replicas(SCRIPT, ("n1", "n2")) == SCRIPT
 
 
+@pytest.mark.slow
 def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch: pytest.MonkeyPatch) -> None:
     """n2 leads when it is cut off, since n1 was killed before. Swapped, n1 leads from the beginning."""
     monkeypatch.setattr(size, "MAX_SMALL_FAULTS", 0)
@@ -191,7 +193,7 @@ def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch
 # The search
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_final_reads_of_pinned_clients_are_repeated_by_the_scenario(seed: int) -> None:
     """Final reads follow the leader. The pinned clients of a scenario don't. In both, nothing is sent again by then."""
@@ -225,7 +227,7 @@ def test_clients_that_all_use_one_replica_are_repeated_by_the_scenario() -> None
     assert again[:50] == sent(simulated.events)[:50], "the final reads are closer together"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
     """Then attempts must not stop at the first violation."""
     original = spec(9, "same-ballot-twice", duration_seconds=2.5)
@@ -235,7 +237,7 @@ def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
     assert shrunk.finding.kind == seen[-1] and shrunk.after.operations < shrunk.before.operations / 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -256,6 +258,7 @@ def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one
         shrink(original, kind, limit_seconds=600, max_attempts=0)
 
 
+@pytest.mark.slow
 def test_the_command_says_if_the_result_is_from_a_similar_run() -> None:
     size = RunSize(3, 1, 0, 3, 1.0)
     own = ShrinkResult(
@@ -280,7 +283,7 @@ def test_a_budget_is_used_up_by_attempts_and_in_shares() -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_perturbing_never_loses_the_finding() -> None:
     original = spec(1, "majority-off-by-one")
     shrunk = shrink(original, limit_seconds=600, max_attempts=25)

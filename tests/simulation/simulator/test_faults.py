@@ -29,6 +29,8 @@ from tests.support.fault_names import (
     SCRIPT_FAULTS,
 )
 
+pytestmark = pytest.mark.long
+
 SIMULATED = [
     fault
     for fault in FAULTS
@@ -68,7 +70,6 @@ def run(seed: int, *streams: FaultStream, duration_seconds: float, **simulation:
     return [event for event in simulated.events if event["process"] == "nemesis" and event["type"] != "invoke"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("simulation", [{}, ROUGH], ids=["no other faults", "rough"])
 @pytest.mark.parametrize("fault", SIMULATED)
 def test_every_fault_is_verified_and_healed(fault: str, simulation: dict[str, Any]) -> None:
@@ -77,7 +78,6 @@ def test_every_fault_is_verified_and_healed(fault: str, simulation: dict[str, An
     assert [(event["f"], event["type"]) for event in completions] == [("inject", "ok"), ("heal", "ok")], completions
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_overlapping_faults_never_make_the_evidence_wrong(seed: int) -> None:
     choices = [FaultChoice(fault=fault, for_seconds=5.0) for fault in SIMULATED]

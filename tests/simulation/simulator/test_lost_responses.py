@@ -13,6 +13,7 @@ from rashomon.simulation.simulator.run import simulate
 from tests.support.tiers import first_is_fast
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("connection", "error"), first_is_fast([("reset", "connection closed"), ("hang", "no ")]))
 def test_additions_take_effect_although_their_responses_are_lost(connection: str, error: str) -> None:
     fault = {"connection": connection, "share": 1, "at_seconds": [0.5], "for_seconds": 1}

@@ -33,7 +33,7 @@ def run(directory: Path, fault: str, mode: str = "leader") -> tuple[SimulationRe
     return result, find_injections(result.events)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "targets"),
     [
@@ -56,6 +56,7 @@ def test_members_change_and_change_back(tmp_path: Path, fault: str, targets: set
     assert not result.invariant_violations
 
 
+@pytest.mark.slow
 def test_only_members_are_sent_operations(tmp_path: Path) -> None:
     result, injections = run(tmp_path, "join: {target: n4, at_seconds: [4], for_seconds: 5}", mode="pinned")
     used = [event for event in result.events if event["type"] == "invoke" and isinstance(event["process"], int)]
@@ -108,7 +109,7 @@ def test_a_protocol_with_fixed_members_is_rejected(tmp_path: Path) -> None:
         load_campaign(tmp_path / "members.yaml")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_timeline_shows_who_was_a_member(tmp_path: Path) -> None:
     result, (injection,) = run(tmp_path, "join: {target: n4, at_seconds: [4], for_seconds: 5}")
     intervals = [interval for interval in read_roles(result.statuses, 12 * 10**9) if interval.replica == "n4"]

@@ -44,12 +44,14 @@ def liveness_result(directory: Path, campaign: str) -> str:
     return f"{result['f']}: {result['value']}"
 
 
+@pytest.mark.long
 def test_a_group_may_wait_for_the_only_member_of_its_view(tmp_path: Path) -> None:
     assert liveness_result(tmp_path, NAMED_PRIMARIES + BACKUPS_DOWN) == snapshot(
         "progress: progress was not required of n1, n3, n5, n6, n7, n8 on their own: the latest view of group 1 has only n4"
     )
 
 
+@pytest.mark.long
 def test_a_group_must_fail_over_to_a_member_of_its_view(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "made progress on their own" in liveness_result(tmp_path, NAMED_PRIMARIES)
     monkeypatch.setattr(MapCommands, "name_primaries", lambda self: None)
@@ -58,6 +60,7 @@ def test_a_group_must_fail_over_to_a_member_of_its_view(tmp_path: Path, monkeypa
     )
 
 
+@pytest.mark.long
 def test_a_majority_of_the_cluster_may_lack_a_majority_of_a_group(tmp_path: Path) -> None:
     campaign = "systems: {partitioned: {ranges: {group 1: [0, 59]}}}\nreplicas: 9\nworkloads: list-append"
     assert liveness_result(tmp_path, campaign) == snapshot(

@@ -32,6 +32,8 @@ from tests.support.fault_names import (
 )
 from tests.support.tiers import first_is_fast
 
+pytestmark = pytest.mark.slow
+
 SIMULATED = [
     fault
     for fault in FAULTS
@@ -129,6 +131,7 @@ def test_overlapping_faults_are_all_healed_and_never_called_ineffective(seed: in
         assert len(proved) >= 8
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_members_are_as_before_when_everything_is_healed(seed: int) -> None:
     options = [("join", {}), ("leave", {}), ("replace", {}), ("replace", {"by": "spare"}), ("kill", {}), ("wipe", {})]
@@ -150,7 +153,7 @@ def test_members_are_as_before_when_everything_is_healed(seed: int) -> None:
     assert world.cluster.members() == ("n1", "n2", "n3", "n4", "n5")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_same_seed_writes_the_same_history() -> None:
     histories = []
     for seed in (3, 3, 4):
@@ -161,7 +164,7 @@ def test_the_same_seed_writes_the_same_history() -> None:
     assert histories[0] == histories[1] != histories[2]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("at_seconds", [0.0, 0.35, 7.0, 31.9])
 def test_stopping_heals_everything_at_once(at_seconds: float) -> None:
     world = World(1, *storm(3))
@@ -177,7 +180,6 @@ def test_stopping_heals_everything_at_once(at_seconds: float) -> None:
     assert validate(world.events) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", SIMULATED)
 def test_faults_that_do_nothing_are_never_verified(fault: str) -> None:
     """On a cluster that ignores all commands, no injection of any kind is verified."""

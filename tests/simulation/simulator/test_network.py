@@ -118,6 +118,7 @@ def test_an_old_response_is_redelivered_when_its_id_is_reused(old_answers: bool,
     assert again == [*old_response, {"type": "ask", "number": ids[0]}, {"type": "ask", "number": ids[2]}]
 
 
+@pytest.mark.slow
 def test_an_exponential_delay_has_its_mean_and_its_tail() -> None:
     lab = Lab(distribution="exponential", overtaking=1.0)
     lab.send(range(2_000))
@@ -166,6 +167,7 @@ def test_a_slow_link_queues_messages_and_drops_them_when_the_queue_is_too_long()
     assert len(lab.arrived) == 10 + 16
 
 
+@pytest.mark.slow
 def test_packet_faults_affect_their_share_of_messages() -> None:
     lab = Lab(lost=0.1)
     lab.network.set_packet_faults({LINK: PacketFaults(lost=0.1, duplicated=0.2, late=0.3, late_ms=500)})

@@ -64,6 +64,7 @@ def test_the_number_of_events_is_limited() -> None:
 # Randomness
 
 
+@pytest.mark.slow
 def test_random_numbers_depend_on_their_names_and_not_on_the_order_of_calls() -> None:
     rng_for(7, "clients").random()
     assert rng_for(7, "faults").random() == rng_for(7, "faults").random()
@@ -105,7 +106,7 @@ def test_a_copy_matches_the_encoder_of_real_replicas() -> None:
 # Clocks
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(st.lists(st.tuples(st.integers(0, 3), st.floats(-5, 5), st.floats(0.1, 4)), max_size=8))
 def test_a_virtual_clock_matches_the_clock_of_a_real_replica(skews: list[tuple[int, float, float]]) -> None:
     loop = EventLoop()

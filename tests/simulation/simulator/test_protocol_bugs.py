@@ -80,12 +80,14 @@ def test_a_class_that_cannot_run_is_rejected_before_the_run(run: Run, attributes
     assert PREFIX in str(error.value) and fix in str(error.value)
 
 
+@pytest.mark.slow
 def test_built_in_protocols_pass_the_checks() -> None:
     classes = [*PROTOCOLS.values()]
     classes += [with_bugs(protocol if protocol in PROTOCOLS else "raft", [bug]) for protocol, bug, _ in all_bugs()]
     assert not any(map(class_problem, classes))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("attributes", "fix"),
     [
@@ -112,6 +114,7 @@ def test_an_unusable_report_ends_the_run(run: Run, attributes: dict[str, Any], f
     assert str(error.value).startswith(PREFIX) and fix in str(error.value)
 
 
+@pytest.mark.slow
 def test_a_missing_key_is_reported_once_it_is_needed_even_by_a_fault(run: Run) -> None:
     def status(self: Protocol) -> Any:
         return {"role": "replica", "leader": None, "term": None}
@@ -143,6 +146,7 @@ def test_a_wrong_argument_of_io_crashes_the_replica_with_the_fix(run: Run, handl
     assert re.fullmatch(rf"n\d crashed: {PREFIX}.* \(test_protocol_bugs\.py, line \d+\)", crash) and fix in crash
 
 
+@pytest.mark.slow
 def test_a_wrong_signature_of_an_optional_handler_is_reported_when_it_is_called(run: Run) -> None:
     def on_message(self: Protocol, message: Any) -> None: ...
 
@@ -157,11 +161,13 @@ def test_a_constructor_must_call_the_base_class(run: Run) -> None:
         run(__init__=lambda self, io, machine, options: None)
 
 
+@pytest.mark.slow
 def test_a_leader_role_that_no_replica_reports_is_named(run: Run) -> None:
     with pytest.raises(RunFailed, match=r"no replica became head .* status\(\) reported only 'replica'"):
         run(leader_role="head")
 
 
+@pytest.mark.slow
 def test_harmless_deviations_keep_working(run: Run) -> None:
     def on_request(self: Protocol, request: Any) -> None:
         self.io.log({1})  # type: ignore[arg-type]
@@ -186,7 +192,7 @@ class ReportsOnlyItsRole(SingleReplica):
         return {"role": "replica"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("command", [["run"], ["explore", "--runs", "3", "--jobs", "1"]])
 def test_the_commands_attribute_the_bug_to_the_protocol(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: list[str]

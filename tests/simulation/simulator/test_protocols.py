@@ -30,6 +30,8 @@ from tests.support.simulations import NotRepeatable, SingleReplica, digest, dige
 from tests.support.snapshots import wording
 from tests.support.tiers import first_is_fast
 
+pytestmark = pytest.mark.slow
+
 SIMULATED = [
     fault
     for fault in FAULTS
@@ -181,7 +183,6 @@ def spec_with_survived_faults(name: str, seed: int, duration_seconds: float) -> 
 PROMISING = sorted({case.system.name for case in promised_cases()})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PROMISING)
 def test_every_protocol_makes_progress_after_the_faults(name: str) -> None:
     simulated = simulate(spec_with_survived_faults(name, seed=1, duration_seconds=1.0), statuses=False)
@@ -190,7 +191,7 @@ def test_every_protocol_makes_progress_after_the_faults(name: str) -> None:
     assert len(progress_event["replicas"]) == (2 if PROTOCOLS[name].progresses_with == "majority" else 3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("mode", ["pinned", "n2"])
 def test_a_cluster_is_not_stalled_because_its_clients_use_none_of_the_replicas_that_are_left(mode: str) -> None:
     for seed in range(1, 6):
@@ -216,7 +217,7 @@ def test_every_protocol_makes_progress_after_the_faults_of_many_seeds(name: str)
         assert simulate(spec).stalled is None, f"seed {seed}"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_single_decree_paxos_makes_progress_on_slow_links() -> None:
     network = {"jitter_ms": 60.0, "late": 0.3, "late_ms": 500, "liveness_seconds": 20.0}
     spec = spec_of_protocol(
@@ -236,7 +237,7 @@ class Overconfident(TwoPhaseCommit):
     progresses_with = "majority"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_protocol_that_needs_more_replicas_than_it_declares_stalls() -> None:
     spec = simulated_spec(
         system={"name": f"{__name__}:Overconfident"},

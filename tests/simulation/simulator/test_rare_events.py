@@ -68,7 +68,7 @@ def test_a_rare_message_is_late_while_others_pass_it_until_the_work_ends():
     assert max(arrival for arrival, _ in late) <= 150 * SECOND + 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stored_run_and_its_scenario_repeat_the_faults_and_delays():
     trigger = {"event": "any", "rarity": 1, "share": 0.3, "after_replies": 1}
     spec = spec_with_trigger(trigger, simulation={"rare_late": 0.5, "liveness_seconds": 0})

@@ -53,7 +53,7 @@ class Impatient(NoProgress):
 # Complete runs
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_without_faults_starts_serves_recovers_and_is_read() -> None:
     spec = simulated_spec()
     simulated = simulate_twice(spec)
@@ -73,7 +73,7 @@ def test_a_run_without_faults_starts_serves_recovers_and_is_read() -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2))
 def test_a_run_with_many_faults_is_linearizable_and_its_faults_are_verified(seed: int) -> None:
     spec = simulated_spec(nemesis=STORM, seed=seed, duration_seconds=2.5)
@@ -86,6 +86,7 @@ def test_a_run_with_many_faults_is_linearizable_and_its_faults_are_verified(seed
         assert verdict(spec, simulated, checker) == "valid"
 
 
+@pytest.mark.slow
 def test_simulations_never_read_a_real_clock(monkeypatch: pytest.MonkeyPatch) -> None:
     def never(*_: object) -> float:
         raise AssertionError("the simulation read a real clock")
@@ -99,14 +100,14 @@ def test_simulations_never_read_a_real_clock(monkeypatch: pytest.MonkeyPatch) ->
 # Exactly repeatable
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_tracing_sampling_and_progress_change_nothing() -> None:
     spec = simulated_spec(nemesis=STORM)
     plain = simulate(spec).events
     assert simulate(spec, trace=True, statuses=False, progress=Impatient(0.0)).events == plain
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_different_seeds_give_different_runs() -> None:
     digests = set()
     for seed in range(4):
@@ -120,7 +121,7 @@ def planned_faults(events: Sequence[Event]) -> list[Any]:
     return [(event["time"], event["fault"], event["number"]) for event in injected if event["type"] == "invoke"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_faults_do_not_depend_on_clients_nor_clients_on_faults() -> None:
     plain = simulate(simulated_spec(nemesis=STORM)).events
     more = simulate(simulated_spec(nemesis=STORM, clients={"concurrency": 7, "rate_per_second": 70})).events
@@ -139,6 +140,7 @@ def spec_of_alone(protocol: type[Protocol], **changes: Any) -> RunSpec:
     return simulated_spec(system={"name": f"{protocol.__module__}:{protocol.__name__}"}, **{**plain, **changes})
 
 
+@pytest.mark.slow
 def test_replicas_that_do_not_replicate_are_not_linearizable() -> None:
     spec = spec_of_alone(SingleReplica)
     assert verdict(spec, simulate_twice(spec), "linearizable") == "violation"
@@ -162,6 +164,7 @@ class Sulks(SingleReplica):
             super().on_request(request)
 
 
+@pytest.mark.slow
 def test_a_majority_that_makes_no_progress_is_a_finding() -> None:
     spec = spec_of_alone(Sulks, simulation={"liveness_seconds": 7})
     simulated = simulate_twice(spec)
@@ -195,7 +198,7 @@ def test_clients_that_time_out_before_any_response_can_arrive_prove_no_stall(tim
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_followers_of_a_leader_with_a_long_queue_are_not_reported_as_lagging() -> None:
     spec = simulated_spec(
         system={"name": "raft", "options": {"window": 1, "batch": 1}},
@@ -241,6 +244,7 @@ def test_progress_is_tested_while_a_minority_is_cut_off(minority: str) -> None:
     assert simulated.stalled.sentence.endswith(f"connected while {deaf} could not receive messages")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None:
     spec = simulated_spec(replicas=replicas, duration_seconds=0.5)
@@ -249,7 +253,7 @@ def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None
     assert wording(result.sentence).startswith(snapshot("liveness was not tested: a cluster of "))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_packet_faults_end_before_liveness_is_tested() -> None:
     """Under heavy loss, Raft with short timeouts may hold elections forever. It is correct, and must not be reported as
     stalled.
@@ -262,7 +266,7 @@ def test_packet_faults_end_before_liveness_is_tested() -> None:
         assert simulate(spec, statuses=False).stalled is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_replicas_killed_for_the_liveness_test_are_restarted() -> None:
     simulated = simulate_twice(simulated_spec())
     assert simulated.coverage["replicas"]["lives"] == 4
@@ -272,6 +276,7 @@ def test_replicas_killed_for_the_liveness_test_are_restarted() -> None:
 # Ends
 
 
+@pytest.mark.slow
 def test_a_cluster_that_does_not_start_is_reported_in_a_sentence() -> None:
     spec = simulated_spec(system={"name": f"{__name__}:Headless"})
     with pytest.raises(
@@ -284,6 +289,7 @@ class Headless(SingleReplica):
     leader_role = "leader"
 
 
+@pytest.mark.slow
 def test_replicas_that_flood_each_other_are_reported_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.simulation.simulator.world.MAX_EVENTS", 5_000)
     with pytest.raises(RunFailed, match="5000 events within"):
@@ -302,7 +308,7 @@ def test_unsupported_faults_are_rejected() -> None:
         simulate(simulated_spec(nemesis={"name": "kill", "streams": streams}))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_that_ends_early_has_the_same_beginning() -> None:
     spec = simulated_spec(nemesis=STORM)
     whole = simulate(spec).events
@@ -314,6 +320,7 @@ def test_a_run_that_ends_early_has_the_same_beginning() -> None:
     assert verdict(spec, simulate(spec, until_ns=1_000_000_000), "invariants") == "unknown"
 
 
+@pytest.mark.slow
 def test_a_violated_invariant_is_in_the_history_and_may_end_the_run() -> None:
     bug = {"name": "multi-paxos", "bugs": ["promise-not-persisted"]}
     storm = {"lost": 0.05, "late": 0.1, "sync_ms": 3}

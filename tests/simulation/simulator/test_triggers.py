@@ -60,7 +60,7 @@ def test_a_replica_dies_before_what_it_appended_is_synced() -> None:
     assert set(found) <= appended
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_received_messages_are_triggers_of_any_type_if_none_is_named() -> None:
     handed = simulate(spec_with_trigger({"event": "deliver", "kind": "vote"}), trace=True)
     assert all(
@@ -90,6 +90,7 @@ def test_triggered_faults_do_not_overlap_and_end_with_the_run() -> None:
     assert not list(triggers.injections_for("send", "voted", "n1", "n2", 0, number=1))
 
 
+@pytest.mark.slow
 def test_a_fraction_of_the_events_triggers_a_fault() -> None:
     triggers = Triggers([stream({"share": 0.25}, for_seconds=1e-6)], 100.0, seed=5)
     times = [ms * MILLISECOND for ms in range(4_000)]
@@ -103,7 +104,7 @@ def test_a_fault_may_keep_its_own_target() -> None:
     assert (planned.number, planned.options["target"]) == (7, "leader")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_runs_with_triggers_repeat_exactly() -> None:
     simulate_twice(spec_with_trigger({"event": "send", "share": 0.05}, seed=4))
 
@@ -120,6 +121,7 @@ def test_the_scenario_of_a_run_with_triggers_repeats_the_run() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_injection_numbers_stay_unique_alongside_planned_injections() -> None:
     regular = {"choices": [{"fault": "partition", "for_seconds": 0.2}], "every_seconds": 0.4, "first_seconds": 0.1}
     nemesis = {"name": "both", "streams": [regular, stream({"kind": "append", "share": 0.2})]}

@@ -30,8 +30,6 @@ EXPECTED_BY_PROBE = {
 }
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize("probe", EXPECTED_BY_PROBE)
 def test_timers_and_waits_behave_as_on_linux(start: Start, probe: str) -> None:
     node = start(program("c/probe", probe))
@@ -39,6 +37,7 @@ def test_timers_and_waits_behave_as_on_linux(start: Start, probe: str) -> None:
     assert node.process.exit_code == 0
 
 
+@pytest.mark.slow
 def test_an_interval_timer_interrupts_a_read(start: Start) -> None:
     source = """
         import signal
@@ -55,7 +54,7 @@ def test_a_program_can_count_time_in_short_sleeps(start: Start, seconds: float, 
     assert start(python(f"for _ in range(2000): time.sleep({seconds})\nshow()")).run() == [expected]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("step", ["time.time()", "select.select([0], [], [], 0)", "os.sched_yield()", "os.getpid()"])
 def test_a_busy_thread_does_not_starve_a_timer(start: Start, step: str) -> None:
     source = f"""
@@ -78,6 +77,7 @@ def test_a_busy_thread_does_not_keep_a_lock_forever(start: Start) -> None:
     assert start(python(source)).run(0.3) == ["0.1 s: acquired"]
 
 
+@pytest.mark.slow
 def test_a_polling_program_sees_input_at_once(start: Start) -> None:
     node = start(python("import select\nwhile not select.select([0], [], [], 0)[0]: pass\nprint(input())"))
     assert node.run(0.1) == []
@@ -104,6 +104,7 @@ def test_go_stays_responsive_and_repeatable(start: Start, activity: str, limit_m
     assert first.writes == second.writes
 
 
+@pytest.mark.slow
 def test_clocks_run_during_a_pause(start: Start) -> None:
     node = start(python("time.sleep(2); show(input())"))
     node.run(1.01)
@@ -114,6 +115,7 @@ def test_clocks_run_during_a_pause(start: Start) -> None:
     assert node.run() == ["10.0 s: kept"]
 
 
+@pytest.mark.slow
 def test_a_shifted_wall_clock_leaves_the_monotonic_clock_alone(start: Start) -> None:
     node = start(python("for _ in 'ab': time.sleep(2); show(time.strftime('%F %T', time.gmtime()))"))
     assert node.run(3) == ["2.0 s: 2030-01-01 00:00:02"]
@@ -122,6 +124,7 @@ def test_a_shifted_wall_clock_leaves_the_monotonic_clock_alone(start: Start) -> 
     assert node.run() == ["4.0 s: 2029-12-31 23:59:04"]
 
 
+@pytest.mark.slow
 def test_a_fast_clock_ends_a_sleep_sooner(start: Start) -> None:
     node = start(python("time.sleep(11); show()"))
     node.run(1)
@@ -130,6 +133,7 @@ def test_a_fast_clock_ends_a_sleep_sooner(start: Start) -> None:
     assert node.run(0.2) == ["11.0 s:"]
 
 
+@pytest.mark.slow
 def test_nodes_read_different_times_at_their_start_and_at_the_same_event(start: Start) -> None:
     nodes = [start(shell("date +%4N; read line; date +%N"), seed) for seed in range(3)]
     assert len({node.run(1)[0] for node in nodes}) == 3

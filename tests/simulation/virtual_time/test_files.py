@@ -12,7 +12,6 @@ from tests.simulation.virtual_time.support import Start, python, shell
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_random_bytes_ids_and_the_order_of_threads_follow_from_the_seed(start: Start) -> None:
     source = """
         import _thread
@@ -30,7 +29,6 @@ def test_random_bytes_ids_and_the_order_of_threads_follow_from_the_seed(start: S
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize("replace", ["os.close(old); assert os.dup(new) == old", "os.dup2(new, old)"])
 def test_a_reused_descriptor_names_the_new_file(start: Start, replace: str) -> None:
     source = f"""
@@ -49,6 +47,7 @@ def test_a_reused_descriptor_names_the_new_file(start: Start, replace: str) -> N
     assert start(python(source)).run() == expected
 
 
+@pytest.mark.slow
 def test_files_survive_a_kill(start: Start, tmp_path: Path) -> None:
     source = """
         with open(os.path.abspath("new"), "w") as file:
@@ -62,11 +61,13 @@ def test_files_survive_a_kill(start: Start, tmp_path: Path) -> None:
     assert start(["cat", "state"], directory=tmp_path).run() == ["/rashomon-node"]
 
 
+@pytest.mark.slow
 def test_the_directory_can_be_reached_one_name_at_a_time(start: Start, tmp_path: Path) -> None:
     assert start(shell("cd / && cd -P rashomon-node && mkdir -p $PWD/a/b"), directory=tmp_path).run() == []
     assert (tmp_path / "a" / "b").is_dir()
 
 
+@pytest.mark.slow
 def test_more_input_than_a_pipe_holds_passes_through_a_pipeline(start: Start) -> None:
     node = start(shell("sleep 1; cat | cat"))
     node.process.send(b"x" * 1_000_000)
@@ -78,6 +79,7 @@ def test_more_input_than_a_pipe_holds_passes_through_a_pipeline(start: Start) ->
     assert node.process.exit_code == 0
 
 
+@pytest.mark.slow
 def test_processes_of_a_node_can_use_a_unix_socket_in_its_directory(start: Start) -> None:
     source = """
         import socket
@@ -96,11 +98,12 @@ def test_processes_of_a_node_can_use_a_named_pipe_in_its_directory(start: Start)
     assert start(shell("mkfifo p; exec 3<>p; (sleep 1; echo hello >&3) & head -n 1 <&3")).run() == ["hello"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_time_passes_during_a_flood(start: Start) -> None:
     assert 1000 < len(start(shell("while :; do echo flood; done")).run(0.025)) < 10_000
 
 
+@pytest.mark.slow
 def test_the_harness_keeps_no_descriptors_and_regains_its_cpus(start: Start) -> None:
     descriptors, cpus = set(Path("/proc/self/fd").iterdir()), os.sched_getaffinity(0)
     with on_one_cpu():
@@ -117,8 +120,6 @@ def test_an_audit_gets_the_first_cpu() -> None:
         assert os.sched_getaffinity(0) == {first}
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_edge_cases_have_the_results_of_the_manual_pages(start: Start) -> None:
     source = """
         import ctypes, errno

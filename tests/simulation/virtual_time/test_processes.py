@@ -14,6 +14,8 @@ from rashomon.faults.timing import wait_until
 from tests.simulation.virtual_time.support import Start, processes_in, python, shell
 from tests.support import ROOT
 
+pytestmark = pytest.mark.slow
+
 STUBBORN = "trap '' INT TERM HUP; setsid sleep 9999 & (sleep 9999 &); sleep 1; echo ready; read line"
 """Three processes that ignore signals: a shell, a child in its own session, and an orphan."""
 
@@ -29,8 +31,6 @@ def test_a_forked_child_shares_the_clock_and_is_waited_for(start: Start) -> None
     assert start(python(source)).run() == ["0.0 s: (0, 0)", "2.0 s: True", "2.0 s: True True"]
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_subprocesses_time_out_and_receive_signals(start: Start) -> None:
     source = """
         import subprocess
@@ -44,8 +44,6 @@ def test_subprocesses_time_out_and_receive_signals(start: Start) -> None:
     assert start(python(source)).run() == ["1.0 s: b'done\\n'", "2.0 s: timeout", "3.0 s: -15", "3.0 s: missing"]
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_processes_share_locks(start: Start) -> None:
     source = """
         import multiprocessing
@@ -59,8 +57,6 @@ def test_a_second_thread_can_exec(start: Start) -> None:
     assert start(python(source)).run() == ["replaced"]
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize("line", ["exec cat", "cat; exit", "tee log | cat", "cat <&0 & wait", "cat 2> >(cat >&2)"])
 def test_a_wrapper_script_passes_input_and_output(start: Start, tmp_path: Path, line: str) -> None:
     script = tmp_path / "wrapper"
@@ -72,8 +68,6 @@ def test_a_wrapper_script_passes_input_and_output(start: Start, tmp_path: Path, 
     assert node.process.exit_code is None
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize(
     ("crash", "exit_code"),
     [("os._exit(3)", 3), ("os.abort()", -6), ("os.kill(0, 9)", -9), ("__import__('ctypes').string_at(8)", -11)],
@@ -108,8 +102,6 @@ def test_a_kill_ends_all_processes_of_a_paused_program(start: Start, tmp_path: P
     assert processes_in(tmp_path) == []
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_no_running_or_stopped_process_outlives_the_harness(tmp_path: Path, number: signal.Signals) -> None:
     """This harness cleans nothing up. tests/simulation/simulator/programs/test_processes.py interrupts the real command."""

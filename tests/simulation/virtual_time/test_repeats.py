@@ -14,6 +14,8 @@ from rashomon.harness.campaign.load import parse_campaign
 from rashomon.simulation.simulator.run import simulate
 from tests.support.programs import BROADCAST_NODES, program
 
+pytestmark = pytest.mark.long
+
 SEEDS = range(1, 1 + int(os.environ.get("RASHOMON_REPEAT_SEEDS", "1")))
 # Building the nodes in Java and Rust takes about a minute.
 NODES = [
@@ -22,7 +24,6 @@ NODES = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("name", NODES)
 def test_a_run_repeats_to_the_byte(name: str, seed: int) -> None:

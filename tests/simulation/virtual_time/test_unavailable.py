@@ -31,6 +31,7 @@ def reason_for(start: Start, command: list[str]) -> str:
     return str(raised.value)
 
 
+@pytest.mark.long
 def test_a_spinning_thread(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "SPIN_LIMIT_SECONDS", 0.1)
     assert reason_for(start, shell("while :; do :; done")) == snapshot(
@@ -38,6 +39,7 @@ def test_a_spinning_thread(start: Start, monkeypatch: pytest.MonkeyPatch) -> Non
     )
 
 
+@pytest.mark.long
 def test_a_thread_that_computes_between_rare_calls(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "SLOWDOWN_LIMIT_SECONDS", 0.1)
     assert reason_for(start, python("while True: sum(range(100_000)); os.getpid()")) == snapshot(
@@ -52,6 +54,7 @@ def test_endless_faults(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
+@pytest.mark.long
 def test_blocking_on_a_file_lock(start: Start) -> None:
     source = "import fcntl\nfor file in [open('lock', 'w'), open('lock')]: fcntl.flock(file, fcntl.LOCK_EX)"
     assert reason_for(start, python(source)) == snapshot(
@@ -115,6 +118,7 @@ def test_a_crash_after_a_successful_fallback_is_the_programs_own(start: Start) -
     assert node.process.exit_code == 3
 
 
+@pytest.mark.long
 def test_a_long_chain_of_callbacks_causes_no_timeout(tmp_path: Path) -> None:
     chain = "import select\nfor _ in range(20_000): select.select([], [], [], 0)"
     write_program(tmp_path / "node.py", f"#!{PYTHON} -IS\n{chain}\nexec({SOURCE!r})")
@@ -136,6 +140,7 @@ for message in map(json.loads, sys.stdin):
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("steps", "expected"),
     [

@@ -36,6 +36,7 @@ def test_messages_are_unique_and_no_log_gets_too_many(clients: int, keys: int, w
     assert 0.7 * writes_per_key <= max(Counter(send["key"] for send in sends).values()) <= writes_per_key
 
 
+@pytest.mark.slow
 def test_a_slow_client_sends_to_the_same_logs_as_a_fast_one() -> None:
     spec = ClientsSpec(concurrency=2)
     context = ClientContext(make(2), spec, ("n0",), 1, lambda event: {**event, "time": 0}, lambda: 0.0, OutcomeCounts())

@@ -71,6 +71,7 @@ def case(directory: Path, system: str | type, workload: str, more: str = "", rep
     return spec
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "shares"),
     [
@@ -85,6 +86,7 @@ def test_the_mix_of_operations_is_that_of_maelstrom(name: str, shares: dict[str,
     assert {f: count / counts.total() for f, count in counts.items()} == pytest.approx(shares, abs=0.03)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "f", "values"),
     [("g-counter", "add", range(5)), ("pn-counter", "add", range(-5, 5)), ("lin-kv", "write", range(5))],
@@ -104,6 +106,7 @@ def test_the_keys_of_lin_kv_are_numbers_and_differ_between_groups() -> None:
     assert len(first) > 10 and first.isdisjoint(second)
 
 
+@pytest.mark.slow
 def test_the_options_shape_the_transactions() -> None:
     transactions = [operation["value"] for operation in planned("txn-rw-register", keys=3, steps=12, writes_per_key=30)]
     assert set(map(len, transactions)) == set(range(1, 13))
@@ -173,7 +176,6 @@ def test_the_level_of_a_system_replaces_only_the_default_level() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 @pytest.mark.parametrize(("option", "verdict"), [("final_keys: 0", "valid"), ("", "violation")])
 def test_a_weak_level_allows_lost_writes_only_without_final_reads(tmp_path: Path, option: str, verdict: str) -> None:
     workload = f"{{txn-rw-register: {{consistency_models: read-committed, {option}}}}}"
@@ -185,7 +187,7 @@ def test_a_weak_level_allows_lost_writes_only_without_final_reads(tmp_path: Path
     assert not (option and notes_in(events))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("last_write_wins", [True, False])
 def test_a_totally_available_store_is_read_committed_but_not_serializable(last_write_wins: bool) -> None:
     history = available_store_history(make("txn-rw-register"), 500, 1, last_write_wins)
@@ -195,6 +197,7 @@ def test_a_totally_available_store_is_read_committed_but_not_serializable(last_w
         assert checker.check(history, CheckOptions()).verdict == verdict, level
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("clients", "reads"), [(1, [1, 1, 1]), (7, [3, 2, 2])])
 def test_every_replica_is_read_after_the_quiet_period(tmp_path: Path, clients: int, reads: list[int]) -> None:
     """The replicas of this store never exchange their data."""

@@ -15,6 +15,8 @@ from rashomon.init.start_files.procfile import read_start_lines
 from tests.support.start_lines import write_store
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.long
+
 HTTP = {
     "port": 8001,
     "operations": {
@@ -51,14 +53,12 @@ def ports_after_start(*lines: Any, **keys: Any) -> list[list[int]]:
         return [cluster.host.listening_ports(replica) for replica in cluster.replicas]
 
 
-@pytest.mark.slow
 def test_the_next_line_waits_for_all_ports() -> None:
     first = {"run": with_second_port(8001, "sleep 0.5", 9001), "ports": [8001, 9001]}
     second = {"run": f"{connect(9001)} && ./store 8002 two", "ports": [8002]}
     assert ports_after_start(first, second) == [[8001, 9001], [8002]]
 
 
-@pytest.mark.slow
 def test_only_the_clients_wait_for_a_late_port(caplog: pytest.LogCaptureFixture) -> None:
     first = {"run": with_second_port(8001, f"{until_open(8002)}; sleep 0.5", 9001), "ports": [8001, 9001]}
     second = {"run": "./store 8002 two", "ports": [8002]}
@@ -66,13 +66,11 @@ def test_only_the_clients_wait_for_a_late_port(caplog: pytest.LogCaptureFixture)
     assert "late_ports" not in caplog.text
 
 
-@pytest.mark.long
 def test_a_port_that_never_opens_is_named_but_no_error(caplog: pytest.LogCaptureFixture) -> None:
     assert ports_after_start({"run": "./store 8001 one", "ports": [8001, 9001]}, ready_seconds=4) == [[8001]]
     assert "add `late_ports: [9001]`" in caplog.text
 
 
-@pytest.mark.long
 def test_a_trial_waits_for_the_port_of_the_examples_and_its_counterparts() -> None:
     lines = [with_second_port(6001, "sleep 3", 8001), with_second_port(6002, "sleep 6", 8002)]
     Path("start.txt").write_text("".join(f"({line})\n" for line in lines))

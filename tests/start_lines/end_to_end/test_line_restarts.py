@@ -18,7 +18,7 @@ from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.start_lines import write_store
 from tests.support.wired import require_networks
 
-pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
+pytestmark = [pytest.mark.long, pytest.mark.one_setup]
 
 FIRST = "rm -rf one && mkdir one && sleep 0.5 && ./store 8001 one"
 SECOND = "test ! -e broken && : < /dev/tcp/127.0.0.1/8001 && ./store 8002 two"

@@ -24,6 +24,8 @@ from rashomon.start_lines import order
 from tests.support.start_lines import describe_operated_store
 from tests.support.wired import require_disk_errors, require_networks
 
+pytestmark = pytest.mark.long
+
 SEALED = ("8001 one --sealed", "./unseal 8001")
 
 
@@ -56,7 +58,6 @@ def run_with_kill(path: Path, **options: Any) -> dict[str, Any]:
     return run_quietly(case, path.parent, threading.Event())[0].as_json()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("step", "is_kept"),
     [
@@ -79,7 +80,6 @@ def test_a_power_loss_keeps_what_a_later_step_has_synced(tmp_path: Path, step: s
     assert ("has: text" in next(tmp_path.rglob("logs/n1.log")).read_text()) == is_kept
 
 
-@pytest.mark.slow
 def test_a_slow_restart_with_another_command_and_a_step_is_healed(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --bootstrap --sealed", after_each_start="./unseal $PORT")
     keys = yaml.safe_load(path.read_text())
@@ -93,7 +93,6 @@ def test_a_slow_restart_with_another_command_and_a_step_is_healed(tmp_path: Path
         cluster.client("n1", retry_seconds=0).write("y", 2).assert_ok()
 
 
-@pytest.mark.long
 def test_a_restart_that_waits_for_another_fault_is_no_failed_healing(tmp_path: Path) -> None:
     with live(describe_operated_store(tmp_path, "8001 one --awaits 8002", "8002 two")) as cluster:
         with cluster.fault("kill", target="n2"), cluster.fault("kill", target="n1") as inner:
@@ -101,7 +100,6 @@ def test_a_restart_that_waits_for_another_fault_is_no_failed_healing(tmp_path: P
         assert inner.healing.effective is None
 
 
-@pytest.mark.long
 def test_a_replica_that_exits_late_in_its_restart_fails_the_healing(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --lock")
     results = run_with_kill(path)
@@ -109,13 +107,11 @@ def test_a_replica_that_exits_late_in_its_restart_fails_the_healing(tmp_path: Pa
     assert "holds the lock" in json.dumps(results) and "with `after_each_start`" in json.dumps(results)
 
 
-@pytest.mark.long
 def test_a_failed_start_quotes_no_error_of_an_earlier_start(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --lock $(test -e one || echo panic: recovered >&2)")
     assert "recovered" not in run_with_kill(path)["reason"]
 
 
-@pytest.mark.long
 def test_replicas_that_wait_for_each_other_restart_together(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --awaits 8002", "8002 two", ready_seconds=600)
     with live(path) as cluster:
@@ -124,7 +120,6 @@ def test_replicas_that_wait_for_each_other_restart_together(tmp_path: Path) -> N
         assert fault.healing.effective
 
 
-@pytest.mark.long
 def test_a_replica_that_needs_an_idle_earlier_one_is_started_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,7 +130,6 @@ def test_a_replica_that_needs_an_idle_earlier_one_is_started_again(
         assert (cluster.state("n2"), cluster.deaths()) == ("up", [])
 
 
-@pytest.mark.long
 def test_replicas_start_together(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --awaits 8002", "8002 two", start_together=True)
     (tmp_path / "one").mkdir()  # even the first start waits
@@ -143,7 +137,6 @@ def test_replicas_start_together(tmp_path: Path) -> None:
         assert cluster.status("n1") is not None
 
 
-@pytest.mark.long
 def test_replicas_that_start_together_restart_in_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(order, "_IDLE_SECONDS", 60)
     monkeypatch.setattr(replicas, "_RESTART_SECONDS", 60)
@@ -155,7 +148,6 @@ def test_replicas_that_start_together_restart_in_order(tmp_path: Path, monkeypat
         assert "too early" not in cluster.host.log_file("n2").read_text()
 
 
-@pytest.mark.long
 def test_a_step_that_fails_is_quoted(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one", after_each_start="echo no key for $ME; false", ready_seconds=3)
     with (
@@ -165,7 +157,6 @@ def test_a_step_that_fails_is_quoted(tmp_path: Path) -> None:
         pass
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("lines", "failure", "verdict"),
     [
@@ -184,7 +175,6 @@ def test_only_the_failure_that_init_has_seen_is_unknown(
     assert "with `after_each_start`" in json.dumps(results)
 
 
-@pytest.mark.long
 def test_clients_that_begin_after_a_restart_wait_for_a_slow_election(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --election 11")
     campaign = {

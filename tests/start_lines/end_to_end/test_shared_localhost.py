@@ -21,7 +21,7 @@ from tests.support.ports import free_port
 from tests.support.start_lines import files_of, write_store
 from tests.support.wired import require_networks
 
-pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
+pytestmark = [pytest.mark.long, pytest.mark.one_setup]
 
 PROBE = """
 import socket, sys

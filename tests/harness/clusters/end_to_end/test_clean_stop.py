@@ -13,6 +13,8 @@ from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.long
+
 PYTHON = f"{sys.executable} -IS"
 SERVER = """
 import signal, socket, sys, time

@@ -12,7 +12,7 @@ from rashomon.harness.clusters.detached import commands as detached
 from rashomon.harness.clusters.hosts.docker import compose
 from tests.support import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.docker]
+pytestmark = [pytest.mark.long, pytest.mark.docker]
 
 PROJECT = "rashomon-test"
 PROTOCOL = """
@@ -90,7 +90,6 @@ def test_running_containers_get_each_edit_of_a_users_class_but_refuse_other_sour
         verdict_of("raft", tmp_path)
 
 
-@pytest.mark.long
 def test_an_edit_of_a_builtin_protocol_rebuilds_the_image(edit_raft, tmp_path, monkeypatch):
     edit_raft()
     try:

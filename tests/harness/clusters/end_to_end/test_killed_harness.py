@@ -24,7 +24,7 @@ from tests.support.trial import LIMIT_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.skipif(not Path("/proc/self/environ").exists(), reason="/proc is needed to find leftover processes"),
 ]
 
@@ -104,7 +104,6 @@ def check_history(trial: Trial, may_violate: bool = False) -> int:
     return len(events)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("number", range(KILLS))
 def test_no_process_outlives_a_killed_harness(tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{SEED}/{number}")
@@ -147,7 +146,6 @@ def containers_networks_and_volumes() -> list[str]:
     return [name for result in listed for name in result.stdout.split()]
 
 
-@pytest.mark.long
 @pytest.mark.docker
 @pytest.mark.parametrize("number", range(max(1, KILLS // 10)))
 def test_the_next_command_removes_the_containers_of_a_killed_harness(tmp_path: Path, number: int) -> None:

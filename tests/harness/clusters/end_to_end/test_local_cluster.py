@@ -84,6 +84,7 @@ class TestNamespaces(TestProxies):
 
     make = staticmethod(processes_in_namespaces)
 
+    @pytest.mark.long
     def test_what_is_not_synced_can_be_lost(self, cluster: RealCluster, run: str) -> None:
         cluster.kill("n2")
         with (cluster._replicas.places["n2"].folder / "journal").open("ab") as journal:
@@ -92,6 +93,7 @@ class TestNamespaces(TestProxies):
         cluster.restart("n2")
 
 
+@pytest.mark.long
 def test_leaving_stops_running_and_paused_processes_and_removes_the_data() -> None:
     with processes_behind_proxies(2, BuiltinReplicas("primary-backup")) as cluster:
         begin_run(cluster)
@@ -117,6 +119,7 @@ def test_a_restart_waits_for_the_programs_that_have_outlived_their_supervisor(tm
         processes.close()
 
 
+@pytest.mark.long
 def test_an_error_inside_takes_everything_down_as_well() -> None:
     started: list[ProcessId] = []
     with pytest.raises(ZeroDivisionError), processes_behind_proxies(1, BuiltinReplicas("primary-backup")):
@@ -126,6 +129,7 @@ def test_an_error_inside_takes_everything_down_as_well() -> None:
     assert not any(is_alive(process) for process in started)
 
 
+@pytest.mark.long
 def test_one_replica_alone_is_a_cluster() -> None:
     with processes_behind_proxies(1, BuiltinReplicas("primary-backup")) as cluster:
         run = begin_run(cluster)
@@ -133,6 +137,7 @@ def test_one_replica_alone_is_a_cluster() -> None:
         assert list(cluster.network.conditions()) == [Link("client", "n1")]
 
 
+@pytest.mark.long
 def test_concurrent_clusters_are_isolated() -> None:
     with (
         processes_behind_proxies(2, BuiltinReplicas("primary-backup")) as first,
@@ -146,6 +151,7 @@ def test_concurrent_clusters_are_isolated() -> None:
         assert other.ping(Link("n2", "n1"), LONG).outcome == "ok"
 
 
+@pytest.mark.long
 def test_other_ports_are_used_if_a_port_is_taken_just_before_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
     class Robbed(PortLease):
         """On the first attempt, another socket takes one of the ports as soon as they are assigned."""
@@ -164,6 +170,7 @@ def test_other_ports_are_used_if_a_port_is_taken_just_before_the_start(monkeypat
     Robbed.robber.close()
 
 
+@pytest.mark.long
 def test_a_replica_that_cannot_start_is_quoted_and_nothing_is_left(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Processes.start
 
@@ -183,6 +190,7 @@ def test_a_replica_that_cannot_start_is_quoted_and_nothing_is_left(monkeypatch: 
     assert list(records()) == []
 
 
+@pytest.mark.long
 def test_all_processes_end_with_a_killed_harness_and_the_next_command_removes_their_data() -> None:
     with subprocess.Popen(
         [sys.executable, "-c", UP_THEN_WAIT], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -202,6 +210,7 @@ def test_all_processes_end_with_a_killed_harness_and_the_next_command_removes_th
     assert not os.path.lexists(data)
 
 
+@pytest.mark.long
 def test_without_networks_a_run_uses_proxies_and_says_what_is_lost(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -232,6 +241,7 @@ def test_without_networks_a_run_uses_proxies_and_says_what_is_lost(
     assert snapshot("this fault needs network namespaces") in wording(" ".join(rejected.output.split()))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("make", [processes_behind_proxies, processes_in_namespaces])
 def test_nothing_is_started_after_the_end(make: ClusterFactory) -> None:
     if make is processes_in_namespaces:
@@ -242,6 +252,7 @@ def test_nothing_is_started_after_the_end(make: ClusterFactory) -> None:
         cluster.restart("n1")
 
 
+@pytest.mark.long
 def test_proxies_that_die_are_started_again_and_the_run_is_tainted() -> None:
     with processes_behind_proxies(2, BuiltinReplicas("primary-backup")) as cluster:
         begin_run(cluster)
@@ -250,6 +261,7 @@ def test_proxies_that_die_are_started_again_and_the_run_is_tainted() -> None:
         wait_for(lambda: cluster.ping(Link("n1", "n2"), LONG).outcome == "ok")
 
 
+@pytest.mark.long
 def test_a_cluster_is_left_running_until_it_is_taken_down(monkeypatch: pytest.MonkeyPatch) -> None:
     code = "from rashomon.harness.clusters.detached import commands as detached; print(*detached.up('local', 2, 'primary-backup'), sep='\\n')"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=False)

@@ -23,7 +23,7 @@ from tests.support.trial import Trial
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.docker(images=False)
+pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
 
 HOST = "host.docker.internal"
 TO_HOST = {"extra_hosts": [f"{HOST}:host-gateway"]}
@@ -184,7 +184,6 @@ def test_a_migration_leaves_a_postgresql_on_this_machine_unchanged(tmp_path):
     assert f"add `outside_hosts: [{HOST}:{server.port}]`" in output
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", ["postgresql", pytest.param("mariadb", marks=needs_mariadb)])
 def test_a_database_behind_a_forwarder_gets_no_trigger(tmp_path, name):
     service = database_service(name, tmp_path)
@@ -212,7 +211,6 @@ def test_a_database_behind_a_forwarder_gets_no_trigger(tmp_path, name):
         )
 
 
-@pytest.mark.long
 def test_a_run_with_a_blocked_connection_is_unknown_in_every_command(tmp_path, redis):
     trial = Trial(tmp_path)
     describe(tmp_path, {"api": application(redis)})
@@ -228,7 +226,6 @@ def test_a_run_with_a_blocked_connection_is_unknown_in_every_command(tmp_path, r
     assert redis.run("redis-cli", "dbsize") == "0"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("skip", "code"), [([], 2), (["POST /visits"], 0)], ids=["tested", "skipped"])
 def test_a_recorded_request_that_uses_an_allowed_host_is_not_valid(tmp_path, redis, skip, code):
     write_har(tmp_path / "visit.har", *(entry(f"POST {path}", {}, reply("null")) for path in ("/visits", "/notes")))
@@ -243,7 +240,6 @@ def test_a_recorded_request_that_uses_an_allowed_host_is_not_valid(tmp_path, red
     assert int(redis.run("redis-cli", "get", "visits")) > 0
 
 
-@pytest.mark.long
 def test_another_host_is_reachable_only_if_it_is_listed(tmp_path):
     server = python("-c", "import time; time.sleep(300)")
     store = {"image": shop_image("REDIS_IMAGE", "redis:7"), "command": ["--port", "7000"]}

@@ -7,7 +7,7 @@ import pytest
 from rashomon.checking.history.faults import find_injections
 from tests.support.file_store_runs import completed, run_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 # The main thread waits in vfork for a child that is blocked on a FIFO. The kernel does not wake it for SIGSTOP.
 WITH_BLOCKED_MAIN_THREAD = """

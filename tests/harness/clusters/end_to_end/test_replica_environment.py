@@ -25,7 +25,7 @@ from tests.support.trial import Trial
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 CLIENT = """
 import json
@@ -83,7 +83,6 @@ def web_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv(name, "")
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("web_proxy")
 def test_the_web_proxy_of_the_caller_is_not_used(trial: Trial) -> None:
     up(trial, f"run: test -z $http_proxy; {SERVE}\nassemble: python3 $HERE/fetch.py http://n2:8000/x")
@@ -109,7 +108,6 @@ def running_server() -> Iterator[str]:
             server.kill()
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("web_proxy")
 def test_clients_of_a_running_cluster_do_not_use_the_web_proxy(trial: Trial) -> None:
     with running_server() as address:
@@ -130,7 +128,6 @@ def test_a_system_in_python_is_reached_directly(monkeypatch: pytest.MonkeyPatch,
         assert os.environ["no_proxy"] == "example.org,127.0.0.1"
 
 
-@pytest.mark.long
 def test_a_replica_has_a_host_name_that_it_finds(trial: Trial) -> None:
     up(trial, f"run: hostname > name; {SERVE}")
     for replica in ("n1", "n2"):
@@ -139,7 +136,6 @@ def test_a_replica_has_a_host_name_that_it_finds(trial: Trial) -> None:
         assert lines[3].split() == [f"10.77.0.{replica[1:]}", replica]
 
 
-@pytest.mark.long
 def test_replica_names_resolve_with_any_resolver_configuration(trial: Trial) -> None:
     """In a private mount namespace, this machine has a name cache (nscd) and never reads /etc/hosts."""
     (trial.folder / "nsswitch.conf").write_text("passwd: files\nhosts: dns\n")
@@ -156,7 +152,6 @@ def test_replica_names_resolve_with_any_resolver_configuration(trial: Trial) -> 
     assert found == ["passwd: files", "10.77.0.2       n2"]
 
 
-@pytest.mark.long
 def test_variables_of_the_caller_do_not_lead_another_user_to_inaccessible_directories(
     trial: Trial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -170,7 +165,6 @@ def test_variables_of_the_caller_do_not_lead_another_user_to_inaccessible_direct
     assert run_script(trial, "n1", f"cat seen; {show}") == ["/tmp /tmp nobody /mnt /mnt none none"] * 2
 
 
-@pytest.mark.long
 def test_another_user_finds_the_files_next_to_the_description(trial: Trial) -> None:
     """This also works if the parent directories are inaccessible, as `/root` is."""
     trial.folder.parent.chmod(0o700)
@@ -180,7 +174,6 @@ def test_another_user_finds_the_files_next_to_the_description(trial: Trial) -> N
     assert run_script(trial, "n1", "cat $HERE/settings") == ["mode: strict"]
 
 
-@pytest.mark.long
 def test_scripts_need_no_quotes_if_directories_have_blanks(directory: Path) -> None:
     place = directory / "my work [1]"
     place.mkdir()
@@ -194,7 +187,6 @@ def test_scripts_need_no_quotes_if_directories_have_blanks(directory: Path) -> N
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_variables_that_a_description_sets_are_kept(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("TMPDIR", "http_proxy"):
         monkeypatch.setenv(name, "/nowhere")

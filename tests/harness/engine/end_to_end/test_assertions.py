@@ -12,7 +12,7 @@ from rashomon.cli.main import main
 from tests.harness.systems.end_to_end.test_scripts import execute
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize(

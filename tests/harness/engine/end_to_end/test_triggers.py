@@ -13,7 +13,7 @@ from rashomon.secrets.redact import reread_environment
 from tests.support.file_store_runs import STORE, completed, run_until
 from tests.support.snapshots import wording
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture(autouse=True)
@@ -24,7 +24,6 @@ def token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     reread_environment()
 
 
-@pytest.mark.smoke
 def test_a_file_of_the_leader_triggers_a_kill_of_that_replica(tmp_path: Path) -> None:
     trigger = {"file": "*.dump", "is": "replaced", "of": "leader", "after_ms": 30}
     faults = {"kill": {"trigger": trigger, "for_seconds": 0.1}}

@@ -12,7 +12,7 @@ import pytest
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 CAMPAIGN = """
 cluster: local
@@ -33,7 +33,6 @@ def verdicts(system: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> d
     return {check["checker"]: (check["verdict"], check["sentence"]) for check in results["checks"]}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("system", ["multi-paxos", "raft"])
 def test_a_correct_protocol_keeps_its_invariants(system: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert verdicts(system, tmp_path, monkeypatch)["invariants"] == ("valid", f"no invariant of {system} was broken")

@@ -17,7 +17,7 @@ from tests.simulation.simulator.servers.support import PYTHON
 from tests.support import gossip_store
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 STORE = {
     "run": f'exec {PYTHON} -S {gossip_store.__file__} $ME "$REPLICAS"',

@@ -19,7 +19,7 @@ EXECUTABLE = find_browser()
 CTRL, SHIFT = 2, 8
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.one_setup,
     pytest.mark.skipif(EXECUTABLE is None, reason=f"needs Chromium: none of {', '.join(BROWSERS)} is installed"),
 ]

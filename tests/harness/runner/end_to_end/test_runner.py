@@ -33,6 +33,7 @@ from tests.support.other_machines import isolated_engine, without_user_namespace
 from tests.support.waiting import wait_for
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.docker(images=False),
     pytest.mark.timeout(900),
     pytest.mark.skipif(os.getuid() != 0, reason="needs root: only root can start an engine"),
@@ -179,7 +180,6 @@ def copy_shop(directory):
     return shop
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("shop_images")
 def test_the_shop_is_recorded_and_searched_in_the_runner(machine):
     shop = copy_shop(machine.share / "recorded")
@@ -212,7 +212,6 @@ def test_one_service_is_valid_in_the_runner(machine, store):
     assert not machine.remains_of_tests()
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("shop_images")
 def test_the_shop_is_valid_in_the_runner(machine):
     shop = copy_shop(machine.share / "shop")
@@ -231,7 +230,6 @@ def test_the_shop_is_valid_in_the_runner(machine):
     assert not machine.remains_of_tests()
 
 
-@pytest.mark.long
 def test_a_file_outside_the_project_is_uploaded(machine, store):
     (machine.share / "upload.json").write_text('"uploaded text"')
     flow = {
@@ -246,7 +244,6 @@ def test_a_file_outside_the_project_is_uploaded(machine, store):
     assert "uploaded text" in (store / "results/latest/history.jsonl").read_text()
 
 
-@pytest.mark.long
 def test_a_copied_finding_recurs_in_the_runner(machine, store):
     finding = {
         "recurrence": {"shown": 4, "runs": 4},
@@ -277,7 +274,6 @@ def test_the_image_has_the_hosts_versions(machine):
         assert versions == {name: metadata.version(name) for name in versions}
 
 
-@pytest.mark.long
 def test_a_cluster_by_hand_outlives_commands_and_other_runs(machine, store):
     machine.run(store, "up", "store.yaml")
     assert "started with hello seed written" in machine.run(store, "logs", "n1")[0]
@@ -302,7 +298,6 @@ def test_a_cluster_by_hand_outlives_commands_and_other_runs(machine, store):
     assert "no cluster is up" in machine.run(store, "status")[0]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_nothing_is_left_after_a_signal(machine, store, number):
     with machine.start(store, "run", "pause.yaml", "--duration", "600") as process:
@@ -317,7 +312,6 @@ def test_nothing_is_left_after_a_signal(machine, store, number):
     wait_for(lambda: not machine.remains_of_tests(), 60)
 
 
-@pytest.mark.long
 def test_only_a_terminal_gets_colors(machine, store):
     ours, theirs = pty.openpty()
     with machine.start(store, "check-client", "store.yaml", stdout=theirs, variables={"TERM": "xterm"}) as process:
@@ -331,7 +325,6 @@ def test_only_a_terminal_gets_colors(machine, store):
     assert NOTICE in errors and "\x1b" not in errors
 
 
-@pytest.mark.long
 def test_pytest_runs_a_campaign_and_skips_a_driven_cluster(machine, store):
     (store / "broken.yaml").write_text((store / "store.yaml").read_text().replace("printf hello", "greet"))
     (store / "test_store.py").write_text(
@@ -352,7 +345,6 @@ def test_pytest_runs_a_campaign_and_skips_a_driven_cluster(machine, store):
     assert "a Python program cannot drive this Compose project, because the Docker engine does not share" in output
 
 
-@pytest.mark.long
 def test_missing_software_is_named(machine, store):
     description = (store / "store.yaml").read_text()
     (store / "store.yaml").write_text(description.replace("printf hello", "greet"))
@@ -364,14 +356,12 @@ def test_missing_software_is_named(machine, store):
     assert "'no_such_library'" in errors and "RASHOMON_RUNNER_INSTALL='pip install" in errors
 
 
-@pytest.mark.long
 def test_the_logs_of_a_failed_run_can_be_read(machine, store):
     (store / "server.py").write_text("print('first line\\n' * 9 + 'last line'); exit(1)")
     machine.run(store, "run", "pause.yaml", expect=4)
     assert "first line" in machine.run(store, "logs", "n1")[0]
 
 
-@pytest.mark.long
 def test_a_project_that_cannot_run_is_rejected_before_anything_starts(machine, store):
     errors = machine.run(store, "up", "store.yaml", expect=4, variables={"RASHOMON_RUNNER": "never"})[1]
     assert "does not share this machine's kernel and files: unset RASHOMON_RUNNER" in errors

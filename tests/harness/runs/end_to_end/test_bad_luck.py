@@ -20,7 +20,7 @@ from tests.support.snapshots import wording
 from tests.support.trial import LIMIT_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 STORM = """
     systems: multi-paxos
@@ -75,7 +75,6 @@ def wait_until_all_is_broken(trial: Trial) -> None:
     )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_during_faults_ends_the_run_cleanly(trial: Trial, number: signal.Signals) -> None:
     with ended(trial.start(STORM)) as process:
@@ -95,7 +94,6 @@ def test_a_signal_during_faults_ends_the_run_cleanly(trial: Trial, number: signa
     assert trial.has_happened('"heal"', '"kill"', '"applied"'), "the history records that the fault was healed"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("phase", ["setting up", "working", "healing", "stopping", "checking", "reporting"])
 def test_two_signals_at_any_time_leave_nothing(trial: Trial, phase: str) -> None:
     seed = random.SystemRandom().randrange(2**32)
@@ -114,7 +112,6 @@ def test_two_signals_at_any_time_leave_nothing(trial: Trial, phase: str) -> None
     assert trial.outcome()["verdict"] in ("valid", "unknown")
 
 
-@pytest.mark.long
 def test_any_command_cleans_up_after_a_killed_harness(trial: Trial) -> None:
     with ended(trial.start(STORM)) as process:
         wait_until_all_is_broken(trial)
@@ -135,7 +132,6 @@ def test_any_command_cleans_up_after_a_killed_harness(trial: Trial) -> None:
     assert "valid (linearizable)" in output
 
 
-@pytest.mark.long
 def test_a_run_survives_a_closed_output_pipe(trial: Trial) -> None:
     with ended(trial.start(CALM)) as process:
         trial.wait_for_phase(process, "setting up")
@@ -146,7 +142,6 @@ def test_a_run_survives_a_closed_output_pipe(trial: Trial) -> None:
     assert (trial.results / "trial" / "index.html").exists()
 
 
-@pytest.mark.long
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="there is no /dev/full here")
 def test_a_run_survives_a_log_on_a_full_disk(trial: Trial) -> None:
     with Path("/dev/full").open("w") as full, ended(trial.start(CALM, stdout=full, stderr=full)) as process:
@@ -154,7 +149,6 @@ def test_a_run_survives_a_log_on_a_full_disk(trial: Trial) -> None:
     assert trial.outcome()["verdict"] == "valid"
 
 
-@pytest.mark.long
 def test_a_run_whose_replica_was_ended_from_outside_continues_and_is_unknown(trial: Trial) -> None:
     with ended(trial.start(CALM)) as process:
         wait_for(lambda: trial.has_happened('"ok"', '"write"'), LIMIT_SECONDS)
@@ -169,7 +163,6 @@ def test_a_run_whose_replica_was_ended_from_outside_continues_and_is_unknown(tri
     trial.assert_nothing_left(started)
 
 
-@pytest.mark.long
 def test_a_replica_with_a_damaged_journal_says_so_and_nothing_is_left(trial: Trial) -> None:
     with ended(trial.start(CALM)) as process:
         wait_for(lambda: trial.has_happened('"ok"', '"write"'), LIMIT_SECONDS)
@@ -187,7 +180,6 @@ def test_a_replica_with_a_damaged_journal_says_so_and_nothing_is_left(trial: Tri
     trial.assert_nothing_left(started)
 
 
-@pytest.mark.long
 def test_a_run_whose_network_died_is_unknown(trial: Trial) -> None:
     with ended(trial.start(f"{CALM}    recovery_seconds: 3\n")) as process:
         # On a slow machine, the first successful write can come so late that the run is over before the kill.
@@ -209,7 +201,6 @@ def test_results_that_cannot_be_written_give_a_short_error(trial: Trial) -> None
     assert len(output.splitlines()) == 1
 
 
-@pytest.mark.long
 def test_results_that_vanish_under_a_run_fail_it_and_nothing_is_left(trial: Trial) -> None:
     with ended(trial.start(CALM)) as process:
         wait_for(lambda: trial.has_happened('"ok"', '"write"'), LIMIT_SECONDS)
@@ -237,7 +228,6 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "--lazy", str(directory)], check=True)
 
 
-@pytest.mark.long
 def test_a_disk_that_fills_up_ends_the_run_with_an_error(trial: Trial, full_disk: Path) -> None:
     trial.results = full_disk / "results"
     campaign = CALM.replace("rate_per_second: 100", "rate_per_second: 0").replace(
@@ -267,7 +257,6 @@ def test_a_full_disk_for_the_journals_gives_an_error_and_nothing_is_left(trial: 
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_two_runs_at_the_same_time_share_a_directory_of_results(trial: Trial) -> None:
     with ended(trial.start(CALM)) as first, ended(trial.start(CALM)) as other:
         outputs = [process.communicate(timeout=LIMIT_SECONDS)[0] for process in (first, other)]
@@ -278,7 +267,6 @@ def test_two_runs_at_the_same_time_share_a_directory_of_results(trial: Trial) ->
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_a_directory_in_the_place_of_the_link_to_the_latest_run_is_left_alone(trial: Trial) -> None:
     (trial.results / "latest").mkdir(parents=True)
     with ended(trial.start(CALM, "--duration", "1")) as process:

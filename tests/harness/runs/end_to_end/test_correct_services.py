@@ -31,6 +31,7 @@ QUICK_SEEDS = (1, 3)
 NEEDS_LOGIN = Service({"login": True}, is_described_well=False)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "seed", [seed if seed in QUICK_SEEDS else pytest.param(seed, marks=pytest.mark.long) for seed in SEEDS]
 )
@@ -47,6 +48,7 @@ def test_the_sample_has_every_habit():
     assert {habit for seed in range(len(HABITS)) for habit in generate_service(seed).habits} == set(HABITS)
 
 
+@pytest.mark.long
 def test_a_page_that_fills_during_the_final_lists_is_not_a_loss(tmp_path):
     service = Service({"page": (20, "oldest"), "delay": 8}, is_described_well=True)
     result = run_service(service, tmp_path, cluster="simulated", recovery_seconds=20)
@@ -64,6 +66,7 @@ def test_an_overloaded_service_has_not_stalled(tmp_path, seconds):
     assert any("the clients overloaded it" in check.sentence for check in result.checks)
 
 
+@pytest.mark.long
 def test_a_wrong_request_ends_a_run_in_virtual_time(tmp_path):
     result = run_service(NEEDS_LOGIN, tmp_path, cluster="simulated", duration_seconds=600)
     assert (result.verdict, result.findings) == ("unknown", [])
@@ -71,6 +74,7 @@ def test_a_wrong_request_ends_a_run_in_virtual_time(tmp_path):
     assert re.match(r"`create` \(POST /tickets\) has never succeeded: .* status 401: .*log in first", result.reason)
 
 
+@pytest.mark.long
 def test_a_search_in_virtual_time_names_the_wrong_request(tmp_path):
     (spec,) = load_campaign(write_campaign(NEEDS_LOGIN, tmp_path, cluster="simulated"))
     findings, undecided = check_run(spec, simulate(spec))
@@ -78,6 +82,7 @@ def test_a_search_in_virtual_time_names_the_wrong_request(tmp_path):
     assert "status 401" in undecided[0]
 
 
+@pytest.mark.long
 def test_a_wrong_request_is_printed_at_once_and_ends_the_client_check(tmp_path, monkeypatch):
     require_networks()
     monkeypatch.setattr(phases, "_OPERATIONS_CHECK_SECONDS", 0.7)
@@ -90,6 +95,7 @@ def test_a_wrong_request_is_printed_at_once_and_ends_the_client_check(tmp_path, 
     assert "progress" not in done.output
 
 
+@pytest.mark.long
 def test_the_client_check_has_no_more_load_than_any_case(tmp_path):
     class Check(ClientCheck):
         def run_case(self, title, case):
@@ -105,6 +111,7 @@ def test_the_client_check_has_no_more_load_than_any_case(tmp_path):
     assert checked == [(2, 3, 1), (100, 0, 1)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("script", ["assemble", "ready", "run"])
 def test_a_start_that_keeps_failing_prints_its_last_error(tmp_path, monkeypatch, script):
     require_networks()

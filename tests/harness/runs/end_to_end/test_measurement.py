@@ -20,6 +20,8 @@ from rashomon.init.trials.restart_trial import try_restarts
 from tests.support import start_lines
 from tests.support.wired import require_networks, require_strace
 
+pytestmark = pytest.mark.long
+
 STORE = Path(start_lines.__file__).with_name("leased_store.py")
 
 
@@ -45,7 +47,6 @@ def measured(project: Path, arguments: str, /, **keys: object) -> Measured:
     return report.measured
 
 
-@pytest.mark.slow
 def test_a_replica_under_strace_can_be_paused(tmp_path: Path) -> None:
     """A search measures on the cluster whose files it lists."""
     require_strace()
@@ -59,13 +60,11 @@ def test_a_replica_under_strace_can_be_paused(tmp_path: Path) -> None:
         assert cluster.host.state("n1") == "down"
 
 
-@pytest.mark.long
 def test_a_leader_that_no_response_reveals_is_found_by_pausing_each_replica(tmp_path: Path) -> None:
     result = measured(tmp_path, "4 --forward")
     assert result.failover_seconds is not None and result.copies is None
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("arguments", "keys"), [("0", {}), ("0 --forward", {}), ("600", {"promote": "true"})])
 def test_a_failover_that_cannot_come_is_assumed_early(tmp_path: Path, arguments: str, keys: dict[str, str]) -> None:
     result = measured(tmp_path, arguments, **keys)
@@ -73,13 +72,11 @@ def test_a_failover_that_cannot_come_is_assumed_early(tmp_path: Path, arguments:
     assert [row.title for row in result.rows() if row.is_assumed] == ["failover"]
 
 
-@pytest.mark.long
 def test_a_stored_failover_is_awaited_although_there_is_a_command(tmp_path: Path) -> None:
     result = measured(tmp_path, "600", promote="true", measured={"start_seconds": 1, "failover_seconds": 4})
     assert result.no_failover_within_seconds == 6
 
 
-@pytest.mark.long
 def test_a_search_measures_a_slow_failover_and_outlasts_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     command = ["explore", str(describe(tmp_path, "30")), "--runs", "1", "--jobs", "1"]

@@ -16,7 +16,7 @@ from rashomon.harness.runs.run import run_quietly
 from tests.support import failover_store
 from tests.support.wired import require_networks
 
-pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
+pytestmark = [pytest.mark.long, pytest.mark.one_setup]
 
 
 @pytest.fixture(scope="module")

@@ -89,6 +89,7 @@ def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch
     assert tables(postgresql) == ["kv"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("published", "is_logged"), [("ALL TABLES", False), ("TABLES IN SCHEMA public", False), ("TABLE kv", True)]
 )
@@ -261,6 +262,7 @@ def read_if_present(path):
         return b""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("credentials", "message"),
     [
@@ -294,6 +296,7 @@ def test_an_unreachable_server_is_named():
     )
 
 
+@pytest.mark.long
 def test_a_table_that_cannot_be_dropped_is_named(postgresql, capsys):
     system = make_system(url(postgresql))
     system.acquire_resources()
@@ -306,6 +309,7 @@ def test_a_table_that_cannot_be_dropped_is_named(postgresql, capsys):
     )
 
 
+@pytest.mark.long
 def test_a_new_sqlite_file_is_serializable_and_is_removed(tmp_path):
     trial = Trial(tmp_path)
     code, output = trial.run("isolation", f"sqlite:///{tmp_path}/new.db", "--json")
@@ -315,6 +319,7 @@ def test_a_new_sqlite_file_is_serializable_and_is_removed(tmp_path):
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_an_existing_sqlite_file_is_restored_even_if_rashomon_is_killed(tmp_path):
     file = tmp_path / "mine.db"
 
@@ -333,6 +338,7 @@ def test_an_existing_sqlite_file_is_restored_even_if_rashomon_is_killed(tmp_path
     assert (query("SELECT * FROM kv"), query("PRAGMA journal_mode")) == ([("mine",)], [("wal",)])
 
 
+@pytest.mark.long
 def test_a_file_that_is_not_a_database_is_left_alone(tmp_path):
     (tmp_path / "notes.txt").write_text("my notes\n" * 100)
     result = CliRunner().invoke(main, ["isolation", f"sqlite:///{tmp_path}/notes.txt"])

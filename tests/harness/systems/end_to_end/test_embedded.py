@@ -14,7 +14,7 @@ from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.systems.by_name import make_system
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 CLIENT = """
 import json, os, pathlib, uuid

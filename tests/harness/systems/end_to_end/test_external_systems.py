@@ -52,7 +52,7 @@ from tests.support.trial import RECOVERY_SECONDS, Trial, ended, with_short_recov
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture
@@ -85,7 +85,6 @@ def test_an_interrupted_check_of_the_client_ends_the_command(trial: Trial) -> No
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_replicas_do_not_share_tmp(trial: Trial) -> None:
     """Their process ids are equal, too: `$$` is the same number for each."""
     with tempfile.TemporaryDirectory(dir="/tmp") as seen:
@@ -95,7 +94,6 @@ def test_replicas_do_not_share_tmp(trial: Trial) -> None:
     assert not list(Path("/tmp").glob("mine.*"))
 
 
-@pytest.mark.long
 def test_one_replica_is_a_register_until_it_is_killed(trial: Trial) -> None:
     assert results_of(trial, dictionary(1, "none"))["verdict"] == "valid"
     killed = results_of(trial, dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}"))
@@ -103,7 +101,6 @@ def test_one_replica_is_a_register_until_it_is_killed(trial: Trial) -> None:
     assert killed["faults"]["verified"] == 1
 
 
-@pytest.mark.long
 def test_faults_take_effect(trial: Trial) -> None:
     faults = [
         "partition: {shape: isolate, clients: true, ",
@@ -133,7 +130,6 @@ def test_faults_take_effect(trial: Trial) -> None:
     assert results["verdict"] == "violation"  # each replica has a separate dictionary
 
 
-@pytest.mark.long
 def test_a_store_in_memory_is_broken_by_partitions_and_kills(trial: Trial) -> None:
     program = STORE_PROGRAM
     campaign = "systems: store.yaml\nreplicas: 3\nduration_seconds: 10\nfaults: {both: [partition, kill]}\n"
@@ -149,7 +145,6 @@ def test_a_store_in_memory_is_broken_by_partitions_and_kills(trial: Trial) -> No
     assert {line.replica for line in lines} == {"n1", "n2", "n3"}, "Flask writes a line for each request"
 
 
-@pytest.mark.long
 def test_the_output_of_init_for_a_store_in_memory_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     (trial.folder / "store.py").write_text(STORE_PROGRAM, "utf-8")
     monkeypatch.chdir(trial.folder)
@@ -205,7 +200,6 @@ CONNECTING = """
 """
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("client", "code", "words"),
     [
@@ -257,7 +251,6 @@ REMEMBERING = """
 """
 
 
-@pytest.mark.long
 def test_shared_client_state_and_multiple_leaders_are_noted(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(f"ATTEMPTS = 1\n{CLIENT}{REMEMBERING}")
     (trial.folder / "dictionary.yaml").write_text(
@@ -272,7 +265,6 @@ def test_shared_client_state_and_multiple_leaders_are_noted(trial: Trial) -> Non
     )
 
 
-@pytest.mark.long
 def test_a_client_that_ignores_its_host_is_noted(trial: Trial) -> None:
     connecting = CONNECTING.format(host='"n1"', timeout="timeout")
     (trial.folder / "client.py").write_text(f"ATTEMPTS = 1\n{CLIENT}{connecting}")
@@ -295,7 +287,6 @@ ASKING_ALL = """
 """
 
 
-@pytest.mark.long
 def test_a_client_that_reads_from_all_replicas_is_noted(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(f"import os\nATTEMPTS = 1\n{CLIENT}{ASKING_ALL}")
     (trial.folder / "dictionary.yaml").write_text(
@@ -308,7 +299,6 @@ def test_a_client_that_reads_from_all_replicas_is_noted(trial: Trial) -> None:
     )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("methods", "verdict"),
     [
@@ -330,7 +320,6 @@ def test_no_client_hides_that_a_store_forgets_everything(trial: Trial, methods: 
         assert wording(results["reason"]).startswith(snapshot("client.py:29: IndexError: list index out of range"))
 
 
-@pytest.mark.long
 def test_clients_follow_the_leader_to_the_last_read(trial: Trial) -> None:
     """The replicas share no data, so a client gets a wrong result from any replica except the leader."""
     lead = "from http.client import HTTPConnection as C; C('127.0.0.1', 8000).request('PUT', '/role', '\"leader\"')"
@@ -348,7 +337,6 @@ leader_role: leader
     assert results_of(trial, campaign.replace("{concurrency", "{mode: leader, concurrency"))["verdict"] == "valid"
 
 
-@pytest.mark.long
 def test_the_programs_of_a_replica_live_and_die_together(trial: Trial) -> None:
     run = f"{{server: exec python3 {SERVER} 0.0.0.0 8000, helper: (sleep 1000 &) ; exec sleep 1001}}"
     (trial.folder / "dictionary.yaml").write_text(f"run: {run}\n{HTTP}")
@@ -369,7 +357,6 @@ def test_nothing_outlives_a_killed_harness(trial: Trial) -> None:
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
     description = str(trial.folder / "dictionary.yaml")
     code, output = trial.run("up", description, "--replicas", "2")
@@ -390,7 +377,6 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_clusters_of_two_directories_are_up_at_the_same_time(trial: Trial) -> None:
     directories = [trial.folder / name for name in ("one", "two")]
     for directory in directories:
@@ -418,7 +404,6 @@ def test_clusters_of_two_directories_are_up_at_the_same_time(trial: Trial) -> No
 BANNER = "for i in 1 2 3 4 5 6 7 8 9; do echo advice $i; done; echo Please check all of the above"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("command", ["up", "run", "check-client"])
 def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
     trial: Trial, monkeypatch: pytest.MonkeyPatch, command: str
@@ -461,7 +446,6 @@ def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("description", "sentence"),
     [
@@ -493,7 +477,6 @@ def test_a_failed_start_reports_the_reason(trial: Trial, description: str, sente
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("first_line", "code", "sentence"),
     [
@@ -527,7 +510,6 @@ def test_a_client_that_cannot_work_says_why(trial: Trial, first_line: str, code:
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_passwords_of_the_environment_are_in_no_file_of_a_run(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     secrets = {"STORE_PASSWORD": "correct horse", "API_KEY": "battery-7", "STORE_URL": "http://me:staple@n1:8000/"}
     for name, value in secrets.items():
@@ -595,7 +577,6 @@ def can_write(address: str) -> bool:
     return False
 
 
-@pytest.mark.long
 def test_a_cluster_that_is_already_running_is_checked_and_left_as_it_was(trial: Trial) -> None:
     shutil.copy(BUILTIN_SYSTEMS_DIRECTORY / "etcd_client.py", trial.folder)
     with three_etcds(trial.folder) as addresses:
@@ -642,7 +623,6 @@ def test_a_cluster_that_is_already_running_is_checked_and_left_as_it_was(trial: 
     trial.assert_nothing_left({})
 
 
-@pytest.mark.long
 def test_a_cluster_that_is_already_running_is_reached_by_proxies_where_clients_have_no_networks(tmp_path: Path) -> None:
     port = free_port()
     with subprocess.Popen([sys.executable, str(SERVER), "127.0.0.1", str(port)]) as server:
@@ -713,7 +693,6 @@ def run_builtin_system(trial: Trial, campaign: str, *options: str) -> str:
     return output
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("replicas", [3, 5] if ALL_SYSTEMS else [3])
 @pytest.mark.parametrize("system", TOLERATED if ALL_SYSTEMS else ["etcd", "pysyncobj", "redis"])
 def test_a_builtin_system_is_valid_under_faults_that_it_tolerates(trial: Trial, system: str, replicas: int) -> None:
@@ -736,7 +715,6 @@ SURVIVE_POWER_LOSS = {  # the number of replicas for each system
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("system", SURVIVE_POWER_LOSS if ALL_SYSTEMS else ["postgresql-plain"])
 def test_a_builtin_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system.partition(':')[0]}.yaml"))
@@ -753,7 +731,6 @@ def test_a_builtin_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Tr
     assert trial.outcome()["faults"]["verified"] == 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("system", ["galera", "postgresql-plain"] if ALL_SYSTEMS else ["postgresql-plain"])
 def test_a_builtin_system_returns_after_a_clean_stop_of_all_replicas(trial: Trial, system: str) -> None:
     campaign = f"""
@@ -767,7 +744,6 @@ def test_a_builtin_system_returns_after_a_clean_stop_of_all_replicas(trial: Tria
     assert trial.outcome()["faults"]["verified"] == 1
 
 
-@pytest.mark.long
 @pytest.mark.skipif(not ALL_SYSTEMS, reason="RASHOMON_ALL_SYSTEMS=1 tries all built-in systems")
 @pytest.mark.parametrize("erased", ["n1", "n2"])
 def test_builtin_galera_starts_no_empty_cluster_at_an_erased_replica(trial: Trial, erased: str) -> None:
@@ -785,7 +761,6 @@ def test_builtin_galera_starts_no_empty_cluster_at_an_erased_replica(trial: Tria
     assert trial.outcome()["faults"]["verified"] == 2
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("system", ["etcd", "redis"])
 def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
@@ -794,7 +769,6 @@ def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     assert snapshot("the proof was complete after") in wording(output)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("replicas", [2, 3])
 def test_latency_delays_the_stream_that_a_redis_replica_has_opened(trial: Trial, replicas: int) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / "redis.yaml"))
@@ -811,7 +785,6 @@ def test_latency_delays_the_stream_that_a_redis_replica_has_opened(trial: Trial,
     assert trial.outcome()["faults"]["verified"] == 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("system", "fate"), [("redlock", "accepted"), ("etcd", "rejected")])
 def test_only_fencing_tokens_stop_a_paused_holder(trial: Trial, system: str, fate: str) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
@@ -841,7 +814,6 @@ print(pickle.load(gzip.open("dump"))[0])
 """
 
 
-@pytest.mark.long
 def test_the_snapshots_of_pysyncobj_have_the_data(trial: Trial) -> None:
     """They once had none: so a replica that got one, or restarted from one, had forgotten everything."""
     python = "/opt/rashomon/pysyncobj-0.3.17/bin/python"
@@ -869,7 +841,6 @@ def test_a_missing_program_of_a_builtin_system_is_named_with_the_command_that_in
     )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("system", "program"), [("etcd", "etcd"), ("{postgresql: {synchronous: true}}", PATRONI)])
 def test_builtin_systems_need_no_root(tmp_path: Path, system: str, program: str) -> None:
     """PostgreSQL does not run as root, and an ordinary user appears as root inside a private network namespace."""
@@ -908,7 +879,6 @@ ATTEMPTS, WRITES = 1, []
 """
 
 
-@pytest.mark.long
 def test_a_bug_in_the_client_is_not_reported_as_a_stall(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(CLIENT + BREAKING)
     (trial.folder / "dictionary.yaml").write_text(

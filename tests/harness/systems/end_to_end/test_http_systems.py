@@ -17,7 +17,7 @@ from rashomon.secrets.redact import reread_environment
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 STORE = """
 import json, os, socket
@@ -96,7 +96,6 @@ def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path:
     assert not [name for name, text in files.items() if "correct horse" in text]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [

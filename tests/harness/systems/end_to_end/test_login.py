@@ -12,6 +12,8 @@ from rashomon.harness.runs.run import NoProgress, run
 from rashomon.secrets import redact
 from tests.support.wired import require_networks
 
+pytestmark = pytest.mark.long
+
 SERVICE = """
 import json, os, secrets, sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -105,13 +107,11 @@ def run_shop(tmp_path: Path, monkeypatch):
     redact.reread_environment()
 
 
-@pytest.mark.slow
 def test_a_correct_service_with_expiring_tokens_and_pages_is_valid(run_shop):
     result = run_shop(LIST, False)
     assert result.verdict == "valid", result.reason
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("cluster", ["local", "simulated"])
 @pytest.mark.parametrize("read", [LIST, READ_BACK], ids=["list", "read back"])
 def test_a_lost_record_is_found_behind_a_login(run_shop, read, cluster):
@@ -120,7 +120,6 @@ def test_a_lost_record_is_found_behind_a_login(run_shop, read, cluster):
     assert result.divergence is None
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("old", "new", "verdict", "words"),
     [

@@ -68,14 +68,17 @@ def results_of(directory: Path, replicas: int, fault: str | None = None, **optio
     return results
 
 
+@pytest.mark.long
 def test_one_dictionary_is_a_register(tmp_path: Path) -> None:
     assert results_of(tmp_path, 1)["verdict"] == "valid"
 
 
+@pytest.mark.long
 def test_unreplicated_dictionaries_are_not_a_register(tmp_path: Path) -> None:
     assert results_of(tmp_path, 3)["verdict"] == "violation"
 
 
+@pytest.mark.long
 def test_a_killed_dictionary_has_forgotten_everything(tmp_path: Path) -> None:
     results = results_of(tmp_path, 1, "kill", target="n1")
     assert results["verdict"] == "violation"

@@ -125,6 +125,14 @@ def test_the_search_of_the_tutorial_finds_a_second_bug_and_its_regression_test_p
     assert result_by_command["rashomon run"].exit_code == 0
 
 
+@pytest.mark.timeout(600)
+def test_init_describes_the_store_and_a_search_finds_its_stale_read(store):
+    paste([step for step in chapter("start-the-cluster") if step.commands.startswith("rashomon init")])
+    code, output = command("explore", "store.yaml", "--runs", "1")
+    assert code == 1 and "stale read" in output.lower(), output
+
+
+@pytest.mark.long
 def test_faults_reach_the_links_of_a_proxy_that_all_callers_share(store):
     use_one_proxy_for_each_replica()
     latency = {"latency": {"target": "n2", "at_seconds": [0.5], "for_seconds": 1}}

@@ -15,14 +15,13 @@ from tests.support.ordinary_user import as_ordinary_user
 from tests.support.trial import Trial
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def contents(directory: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_root", [True, False], ids=["as started", "without root"])
 def test_a_run_changes_no_real_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_root: bool) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))

@@ -12,7 +12,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 SERVICE = """
 import json, os, sqlite3

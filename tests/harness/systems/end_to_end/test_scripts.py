@@ -20,7 +20,7 @@ from tests.support.trial import RECOVERY_SECONDS
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 FAULT = {"inject": "echo $ME > broken", "verify": "cat broken", "heal": "rm broken", "timeout_seconds": 60}
 

@@ -44,6 +44,7 @@ def run_shop(directory: Path, changes: dict[str, Any]) -> dict[str, Any]:
     return run(case, directory / "run", NoProgress(), threading.Event()).as_json()
 
 
+@pytest.mark.long
 @needs_docker
 def test_the_correct_shop_survives_the_faults_of_its_campaign(tmp_path: Path) -> None:
     kill, *lost_responses = yaml.safe_load((SHOP / "break-shop.yaml").read_text("utf-8"))["faults"]

@@ -13,7 +13,7 @@ from tests.support.staged_search import MARKUP, SECRETS, StagedSearch, summary_o
 EXECUTABLE = find_browser()
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.skipif(EXECUTABLE is None, reason=f"needs Chromium: none of {', '.join(BROWSERS)} is installed"),
 ]
 

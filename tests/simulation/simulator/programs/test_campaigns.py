@@ -28,6 +28,7 @@ def test_replicas_can_be_named_and_can_be_many(tmp_path: Path) -> None:
     assert spec_of(tmp_path, replicas=100).replica_names[-1] == "n99"
 
 
+@pytest.mark.slow
 def test_files_are_found_from_the_directory_of_the_campaign(tmp_path: Path) -> None:
     (tmp_path / "test").mkdir()
     arguments = ["node.py", "test", "./test", "--fast", 3, "x" * 5000]
@@ -86,6 +87,7 @@ def test_a_file_that_cannot_be_executed_is_explained(
     assert expected in str(raised.value)
 
 
+@pytest.mark.slow
 def test_a_stored_run_cannot_choose_a_command_but_the_program_may_change(tmp_path: Path) -> None:
     spec = spec_of(tmp_path)
     spec.save(tmp_path / "run.yaml")

@@ -99,6 +99,7 @@ def test_the_choice_of_the_clock(tmp_path: Path, clock: str, keys: dict[str, Any
 @pytest.mark.slow
 @pytest.mark.usefixtures("other_cpu")
 class TestMachineWithoutVirtualTime:
+    @pytest.mark.long
     @pytest.mark.parametrize("clock", ["auto", "virtual"])
     def test_a_run_uses_real_time(self, tmp_path: Path, clock: str) -> None:
         assert_fell_back(run_node(tmp_path, options={"clock": clock}, replicas=1), "aarch64")
@@ -112,7 +113,7 @@ class TestMachineWithoutVirtualTime:
         assert (prerequisite.works, prerequisite.needed) == (False, False) and "aarch64" in prerequisite.detail
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_thread_that_spins_in_mid_run_causes_a_fallback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "SPIN_LIMIT_SECONDS", 0.5)
     write_node(tmp_path, f"is_virtual = {IS_VIRTUAL}", "while is_virtual: pass")
@@ -121,27 +122,27 @@ def test_a_thread_that_spins_in_mid_run_causes_a_fallback(tmp_path: Path, monkey
     assert '"invoke"' in (result.directory / "virtual-time-attempt" / "history.jsonl").read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("failure", ["os._exit(1)", "time.sleep(1000)"])
 def test_a_program_that_starts_only_in_real_time_is_not_blamed(tmp_path: Path, failure: str) -> None:
     write_node(tmp_path, f"if {IS_VIRTUAL}: {failure}")
     assert_fell_back(run_node(tmp_path, replicas=1), "did not start in virtual time")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_crash_that_happens_only_in_virtual_time_is_not_blamed(tmp_path: Path) -> None:
     write_node(tmp_path, at_echo=f"if {IS_VIRTUAL}: os._exit(1)")
     assert_fell_back(run_node(tmp_path, replicas=1), "crashes with every seed in virtual time")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_crash_with_both_clocks_is_a_replayable_violation(tmp_path: Path) -> None:
     write_node(tmp_path, at_echo="os._exit(1)")
     result = run_node(tmp_path, replicas=1)
     assert (result.verdict, result.system.options["clock"], result.replayable) == ("violation", "virtual", True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("delay", "is_excused"), [("for _ in range(3000): os.sched_yield()", True), ("time.sleep(1)", False)]
 )
@@ -155,7 +156,7 @@ def test_late_gossip_is_excused_only_if_virtual_time_delayed_it(tmp_path: Path, 
         rule_out_delays(spec, simulated)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_slow_virtual_time_is_kept_only_on_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(programs, "GRACE_CPU_SECONDS", -100)
     assert_fell_back(run_node(tmp_path, replicas=1), "virtual time was slower")
@@ -164,7 +165,7 @@ def test_slow_virtual_time_is_kept_only_on_request(tmp_path: Path, monkeypatch: 
     assert (result.verdict, result.system.options["clock"], result.replayable) == ("valid", "virtual", None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_finding_replays_exactly_until_the_program_is_fixed(tmp_path: Path) -> None:
     write_node(tmp_path, at_echo="os.write(2, f'{time.time()} {os.urandom(4)}\\n'.encode())")
     result = run_node(tmp_path, "wrong-echo", replicas=1)
@@ -179,7 +180,7 @@ def test_a_finding_replays_exactly_until_the_program_is_fixed(tmp_path: Path) ->
     assert fixed.exit_code == 0 and "The program has changed" in fixed.output and "passes this run" in fixed.output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_finding_that_does_not_repeat_is_kept_but_not_called_replayable(tmp_path: Path) -> None:
     write_node(tmp_path, COUNT_RUNS)
     result = read_results(run_node(tmp_path, "wrong-echo", replicas=1).directory, [])
@@ -192,7 +193,7 @@ def test_a_finding_that_does_not_repeat_is_kept_but_not_called_replayable(tmp_pa
     assert "rashomon replay" not in output and "rashomon shrink" not in output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("repeats", [True, False])
 def test_a_finding_from_another_process_is_checked_too(tmp_path: Path, repeats: bool) -> None:
     spec = spec_of(tmp_path, "wrong-echo", replicas=1)

@@ -55,7 +55,7 @@ def test_a_mistake_is_named_with_its_line(tmp_path: Path, clock: str, mode: str,
     assert "I am n0" in (tmp_path / "run" / "logs" / "n0.log").read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mode", "expected"),
     [("crash", "KeyError: 'no such thing'"), ("exit", "must keep running until its stdin is closed")],
@@ -67,8 +67,6 @@ def test_a_crash_is_a_violation_that_ends_the_run(tmp_path: Path, clock: str, mo
     assert expected in result.reason
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 @both_clocks
 def test_a_crash_at_startup_shows_stderr(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "node.py", "#!/bin/sh\necho 'cannot find module' >&2\nexit 7\n")

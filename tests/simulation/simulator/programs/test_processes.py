@@ -61,7 +61,7 @@ def test_no_process_survives_the_harness_and_the_history_is_kept(
         assert (run / "report.html").exists() and read_lines(run / "trace.jsonl")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_timeout_does_not_expire_while_the_harness_is_suspended() -> None:
     loop, happened = PacedLoop(), list[str]()
     reader, writer = os.pipe()

@@ -27,8 +27,6 @@ from tests.simulation.simulator.programs.support import (
 )
 from tests.support.search_runs import subjects_of
 
-pytestmark = pytest.mark.slow
-
 ONCE = {"at_seconds": [0.1], "for_seconds": 0.4}
 
 
@@ -44,6 +42,7 @@ def delays_ms(steps: list[Any], with_clients: bool) -> list[float]:
     return [(step["time"] - sent[step["key"]]) / 1e6 for step in deliveries]
 
 
+@pytest.mark.long
 def test_the_python_api_runs_a_program_and_counts_its_messages(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -60,6 +59,7 @@ def test_the_python_api_runs_a_program_and_counts_its_messages(
     assert Counter(record.name for record in caplog.records)["rashomon.programs.send"] == result.messages.total
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mode", "clock"), [("forward", "auto"), ("via-service", "auto"), ("via-self", "auto"), ("via-peer", "real")]
 )
@@ -69,11 +69,13 @@ def test_messages_between_servers_have_the_latency(tmp_path: Path, mode: str, cl
     assert min(delays_ms(trace_of(result.directory), with_clients=False)) >= 40
 
 
+@pytest.mark.long
 def test_clients_have_no_latency(tmp_path: Path) -> None:
     result = run_node(tmp_path, simulation={"delay_ms": 60_000, "jitter_ms": 60_000})
     assert result.verdict == "valid" and not result.operations.info
 
 
+@pytest.mark.long
 def test_a_partition_parts_nodes_but_not_clients_or_services(tmp_path: Path) -> None:
     keys: dict[str, Any] = {"faults": {"partition": ONCE}, "duration_seconds": 0.6}
     for mode, expected_links in (("gossip", {"n0->n1", "n1->n0"}), ("via-service", set())):
@@ -84,6 +86,7 @@ def test_a_partition_parts_nodes_but_not_clients_or_services(tmp_path: Path) -> 
         assert set(lost) == expected_links
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "fate"), [("message-loss", "lost"), ("duplicate", "duplicated"), ("reorder", "late")]
 )
@@ -93,6 +96,7 @@ def test_message_faults_have_evidence_and_appear_in_the_trace(tmp_path: Path, fa
     assert {step["fate"] for step in trace_of(result.directory) if "fate" in step} == {fate}
 
 
+@pytest.mark.long
 @both_clocks
 def test_a_killed_node_gets_init_again_and_keeps_its_directory(tmp_path: Path, clock: str) -> None:
     faults = {"kill": {**ONCE, "target": "n1"}}
@@ -107,6 +111,7 @@ def test_a_killed_node_gets_init_again_and_keeps_its_directory(tmp_path: Path, c
     assert "start 2" not in (result.directory / "logs" / "n0.log").read_text()
 
 
+@pytest.mark.long
 @both_clocks
 def test_a_pause_stops_the_child_of_a_wrapper_script(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "wrapper", f"#!/bin/sh\n{tmp_path}/node.py\nexit 1\n")
@@ -120,6 +125,7 @@ def test_a_pause_stops_the_child_of_a_wrapper_script(tmp_path: Path, clock: str)
     assert meanwhile.count(("reply", "n1")) <= 2 < meanwhile.count(("reply", "n0"))
 
 
+@pytest.mark.slow
 def test_a_message_can_trigger_a_fault(tmp_path: Path) -> None:
     trigger = {"event": "deliver", "kind": "gossip", "cooldown_seconds": 10}
     result = run_node(tmp_path, "gossip", faults={"pause": {"trigger": trigger, "for_seconds": 0.1}})
@@ -128,12 +134,12 @@ def test_a_message_can_trigger_a_fault(tmp_path: Path) -> None:
     assert [step["replica"] for step in steps if step["what"] == "pause"] == [first["replica"]]
 
 
+@pytest.mark.long
 def test_idle_clients_send_nothing(tmp_path: Path) -> None:
     result = run_node(tmp_path, clients={"idle": True}, minimum_operations=0)
     assert result.error is None and result.operations.ok == 0 and result.seconds.work is not None
 
 
-@pytest.mark.smoke
 def test_a_long_log_keeps_its_beginning_and_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_log, "MAX_LOG_BYTES", 1000)
     monkeypatch.setattr(node_log, "TAIL_BYTES", 1000)
@@ -142,6 +148,7 @@ def test_a_long_log_keeps_its_beginning_and_its_end(tmp_path: Path, monkeypatch:
     assert len(log) < 200_000
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("keys", "expected"),
     [

@@ -53,7 +53,7 @@ def test_a_story_keeps_the_sign_of_a_log_line_and_leaves_out_stack_traces() -> N
     assert [line.text for line in lines] == ["-sdown master"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_explored_runs_follow_from_their_seed_and_keep_the_settings_of_the_campaign(tmp_path: Path) -> None:
     (case,) = load_server_cases(write_campaign(tmp_path, expect="violation"), None)
     runs = [generate_run(case, seed) for seed in range(1, 17)]
@@ -67,12 +67,12 @@ def test_explored_runs_follow_from_their_seed_and_keep_the_settings_of_the_campa
 
 
 @pytest.mark.slow
-@pytest.mark.smoke
 def test_an_exploration_keeps_the_cpus_of_the_campaign(tmp_path: Path) -> None:
     (case,) = load_server_cases(write_campaign(tmp_path, simulation={"cpus": 2}), None)
     assert generate_run(case, 1).simulation.cpus == 2
 
 
+@pytest.mark.slow
 def test_an_exploration_rejects_a_mix_of_servers_and_protocols(tmp_path: Path) -> None:
     campaign = write_campaign(tmp_path, systems=["system.yaml", "raft"])
     with pytest.raises(BadInput, match="select such cases with --only"):
@@ -80,20 +80,20 @@ def test_an_exploration_rejects_a_mix_of_servers_and_protocols(tmp_path: Path) -
     assert [case.case for case in load_server_cases(campaign, "system")] == ["system, register"]
 
 
+@pytest.mark.slow
 def test_a_real_run_gets_a_rate_for_virtual_time(tmp_path: Path) -> None:
     real = adapt_to_cluster(load(tmp_path), "local")
     unlimited = real.model_copy(update={"clients": real.clients.model_copy(update={"rate_per_second": 0})})
     assert adapt_to_cluster(unlimited, "simulated").clients.rate_per_second == 30
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", ["", "[1]", '{"/dev/zero": "0", "\\u0000": 1}'])
 def test_a_damaged_list_of_inputs_does_no_harm(tmp_path: Path, content: str) -> None:
     (tmp_path / "inputs.json").write_text(content)
     assert ("/dev/zero" in ServerRun.changed_inputs(tmp_path, load(tmp_path))) == ("zero" in content)
 
 
-@pytest.mark.slow
-@pytest.mark.smoke
 def test_a_run_can_be_interrupted_before_its_replicas_start(tmp_path: Path) -> None:
     interrupt = threading.Event()
     interrupt.set()
@@ -168,7 +168,7 @@ def test_a_crash_or_a_stall_counts_only_if_real_time_confirms_it(
         assert snapshot("this was in virtual time, and did not happen in 2 runs in real time") in wording(result.reason)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_server_that_starts_only_in_real_time_gives_unknown(tmp_path: Path) -> None:
     require_networks()
     result = execute(tmp_path, {"run": f"test $(pwd -P) != /rashomon-run/n1 || exit 70; {STORE['run']}"}, replicas=1)

@@ -15,8 +15,6 @@ from rashomon.harness.clusters.disks.survey import ValueSearch
 from rashomon.simulation.virtual_time.audit import Audit
 from tests.simulation.simulator.servers.support import Machines
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
-
 
 def contents(machines: Machines) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in machines.site.machines["n1"].directory.iterdir()}
@@ -26,6 +24,7 @@ def set_disk(machines: Machines, state: DiskState) -> None:
     machines.disks["n1"].calls = replace(machines.disks["n1"].calls, state=state)
 
 
+@pytest.mark.slow
 def test_metadata_does_not_depend_on_the_real_file_system(machines: Machines) -> None:
     machines.python(
         "n1",
@@ -51,11 +50,13 @@ def test_metadata_does_not_depend_on_the_real_file_system(machines: Machines) ->
     assert machines.run() == ["0.0 s: []"]
 
 
+@pytest.mark.slow
 def test_looking_up_the_user_does_not_depend_on_who_started_the_run(machines: Machines) -> None:
     machines.python("n1", "import pwd; show(pwd.getpwuid(0).pw_dir, os.environ['HOME'], list(open('/etc/shadow')))")
     assert machines.run() == ["0.0 s: /rashomon-node /rashomon-node []"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cpus", [1, 3])
 def test_a_server_sees_the_chosen_number_of_cpus(tmp_path: Path, cpus: int) -> None:
     with ExitStack() as cleanup:
@@ -64,6 +65,7 @@ def test_a_server_sees_the_chosen_number_of_cpus(tmp_path: Path, cpus: int) -> N
         assert machines.run() == [str(cpus)] * 3
 
 
+@pytest.mark.slow
 def test_calls_accept_the_virtual_id_of_the_process(machines: Machines) -> None:
     machines.python(
         "n1",
@@ -80,6 +82,7 @@ def test_calls_accept_the_virtual_id_of_the_process(machines: Machines) -> None:
     assert machines.run() == ["0.0 s: 0 True [0, 0, 0, 0, 0, 0, 1] 0", "0.0 s: 0 True", "0.0 s: 0"]
 
 
+@pytest.mark.slow
 def test_the_resolution_of_the_clock_can_be_measured_at_any_phase(machines: Machines) -> None:
     machines.python(
         "n1",
@@ -95,6 +98,7 @@ def test_the_resolution_of_the_clock_can_be_measured_at_any_phase(machines: Mach
     assert machines.run() == ["0.0 s: measured"]
 
 
+@pytest.mark.slow
 def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machines) -> None:
     commands = """
         cp /bin/sh /tmp/shell; cp /proc/sys/kernel/random/uuid id; wc -c < id
@@ -106,6 +110,7 @@ def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machine
     assert program.exit_code == 0
 
 
+@pytest.mark.slow
 def test_a_power_loss_keeps_exactly_what_was_synced(machines: Machines) -> None:
     (machines.site.machines["n1"].directory / "replaced").write_text("old")
     program = machines.python(
@@ -130,6 +135,7 @@ def test_a_power_loss_keeps_exactly_what_was_synced(machines: Machines) -> None:
     assert (loss.lost_bytes, list(loss.kept)) == (12, ["mapped"])
 
 
+@pytest.mark.slow
 def test_a_sync_that_a_kill_interrupts_guarantees_nothing(machines: Machines) -> None:
     set_disk(machines, DiskState(slow_ms=2000))
     source = "log = os.open('log', os.O_CREAT | os.O_WRONLY)\nwhile True: os.write(log, b'x'); os.fsync(log); show()"
@@ -161,6 +167,7 @@ def test_disk_errors_affect_only_the_directory_and_a_failed_sync_loses_its_data(
     assert contents(machines) == {"log": b"\0c"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", ["flock", "lockf"])
 def test_a_program_waits_for_a_file_lock(machines: Machines, function: str) -> None:
     source = (
@@ -201,6 +208,7 @@ def _audit_of(directory: Path, source: str) -> str:
     return str(audit)
 
 
+@pytest.mark.slow
 def test_the_audit_is_the_same_in_any_directory_and_notices_outside_input(tmp_path: Path) -> None:
     (tmp_path / "system").mkdir()
     outside = tmp_path / "system" / "outside"
@@ -216,6 +224,7 @@ def test_the_audit_is_the_same_in_any_directory_and_notices_outside_input(tmp_pa
     assert _audit_of(tmp_path / "third", source) != first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("write", "outcome", "file"),
     [

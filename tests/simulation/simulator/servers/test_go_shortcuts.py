@@ -12,10 +12,11 @@ import pytest
 from tests.simulation.simulator.servers.support import Machines
 from tests.support.programs import program
 
+pytestmark = pytest.mark.long
+
 WRITES = 2000
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("cpus", [1, 2])
 @pytest.mark.parametrize("address", ["10.0.0.1", "127.0.0.1"])
 def test_connections_behave_as_in_linux(tmp_path: Path, cpus: int, address: str) -> None:

@@ -11,8 +11,6 @@ from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, PacketFaults
 from tests.faults.test_directions import N1_TO_N2, OPENERS, cluster_on, inject
 from tests.simulation.simulator.servers.support import Machines
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
-
 ECHO = """
     peer = accept(80)
     while isinstance(data := attempt(peer.recv, 1 << 20), bytes) and data:
@@ -42,28 +40,33 @@ def test_latency_delays_both_directions(machines: Machines) -> None:
     assert request_under(machines, Condition(Mode.LATENCY, latency_ms=400)) == ["1.8 s: b'x'"]
 
 
+@pytest.mark.slow
 def test_after_a_partition_data_arrives_with_the_next_retransmission(machines: Machines) -> None:
     assert request_under(machines, Condition(Mode.DROP)) == []
     machines.set_link("n1", "n2", CLEAR)
     assert machines.run() == ["7.2 s: b'x'"]  # 0.2 + 0.4 + 0.8 + 1.6 + 3.2 s after the request
 
 
+@pytest.mark.slow
 def test_a_connection_times_out_after_a_quarter_of_an_hour(machines: Machines) -> None:
     (line,) = request_under(machines, Condition(Mode.DROP), 1000)
     assert line.startswith("92") and line.endswith("ETIMEDOUT")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", [Mode.RESET, Mode.REFUSE, Mode.RESET_RESPONSE])
 def test_a_request_fails_with_a_reset(machines: Machines, mode: Mode) -> None:
     assert request_under(machines, Condition(mode))[0] == "1.0 s: ECONNRESET"
 
 
+@pytest.mark.slow
 def test_a_dropped_response_never_arrives(machines: Machines) -> None:
     assert request_under(machines, Condition(Mode.DROP_RESPONSE)) == []
     machines.set_link("n1", "n2", CLEAR)
     assert machines.run(100) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "expected"), [(Mode.DROP, "127.1 s: ETIMEDOUT"), (Mode.REFUSE, "0.1 s: ECONNREFUSED")]
 )
@@ -74,6 +77,7 @@ def test_connecting_over_a_cut_link(machines: Machines, mode: Mode, expected: st
     assert machines.run(200) == [expected]
 
 
+@pytest.mark.slow
 def test_keepalive_ends_an_idle_connection_during_a_partition(machines: Machines) -> None:
     machines.python("n2", ECHO)
     machines.python(
@@ -91,6 +95,7 @@ def test_keepalive_ends_an_idle_connection_during_a_partition(machines: Machines
     assert machines.run() == ["13.1 s: ETIMEDOUT"]
 
 
+@pytest.mark.slow
 def test_a_kill_closes_connections(machines: Machines) -> None:
     machines.python("n2", ECHO)
     client = machines.python("n1", REQUEST)
@@ -112,6 +117,7 @@ TRANSFER = """
 """
 
 
+@pytest.mark.slow
 def test_a_stream_survives_lost_late_and_duplicated_packets(machines: Machines) -> None:
     machines.world.network.set_packet_faults({Link("n1", "n2"): PacketFaults(0.2, 0.2, 0.2, 50)})
     for name in ("n1", "n2"):
@@ -120,6 +126,7 @@ def test_a_stream_survives_lost_late_and_duplicated_packets(machines: Machines) 
     assert all(machines.world.network.counts()[fate].total() for fate in ("lost", "late", "duplicated"))
 
 
+@pytest.mark.slow
 def test_a_narrow_link_limits_the_rate(machines: Machines) -> None:
     machines.set_link("n1", "n2", Condition(Mode.SLOW, rate_bytes_per_second=20_000))
     for name in ("n1", "n2"):
@@ -127,6 +134,7 @@ def test_a_narrow_link_limits_the_rate(machines: Machines) -> None:
     assert machines.run(100) == ["True 5"]
 
 
+@pytest.mark.slow
 def test_the_writes_of_a_burst_can_be_read_separately(machines: Machines) -> None:
     machines.python("n2", "peer = accept(80); show({peer.recv(9) for _ in range(20)} >= {b'a', b'ab'}); time.sleep(99)")
     source = """
@@ -152,6 +160,7 @@ EXCHANGE = """
 """
 
 
+@pytest.mark.slow
 @OPENERS
 @pytest.mark.parametrize(
     ("name", "options", "arrivals"),
@@ -171,6 +180,7 @@ def test_a_fault_affects_data_whichever_side_connected(machines, name, options, 
     assert sorted(machines.run(5)) == arrivals
 
 
+@pytest.mark.slow
 @OPENERS
 @pytest.mark.parametrize(
     ("name", "options", "arrivals"),

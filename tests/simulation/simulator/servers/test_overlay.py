@@ -13,8 +13,6 @@ from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.simulation.simulator.servers.host import ServerHost
 from tests.simulation.simulator.servers.support import PYTHON, Machines
 
-pytestmark = pytest.mark.slow
-
 SCRIPTS = {
     "content": "echo new >> file; echo over > tree/leaf; truncate -s 2 link; echo made > dangling; echo >/dev/null",
     "directories": "mkdir -p $PWD/a/b empty/c; mkdir tree; cd a/b; echo up >> ../../file; basename $(pwd -P); ls ../..",
@@ -51,6 +49,7 @@ def times_of_change(root: Path) -> dict[Path, int]:
     return {path: path.lstat().st_ctime_ns for path in (root, *root.rglob("*"))}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", SCRIPTS.values(), ids=SCRIPTS)
 def test_changes_outside_the_run_work_as_in_linux_but_leave_the_real_files_alone(
     machines: Machines, tmp_path: Path, script: str
@@ -65,7 +64,7 @@ def test_changes_outside_the_run_work_as_in_linux_but_leave_the_real_files_alone
     assert times_of_change(outside) == before
 
 
-@pytest.mark.smoke
+@pytest.mark.slow
 def test_a_file_that_is_linked_by_its_descriptor_is_copied(machines: Machines, tmp_path: Path) -> None:
     outside = make_tree(tmp_path / "outside")
     before = times_of_change(outside)
@@ -92,6 +91,7 @@ ATTRIBUTE_CALLS = {  # each flag is the one of `chattr +d`
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("arguments", "result"), ATTRIBUTE_CALLS.values(), ids=ATTRIBUTE_CALLS)
 def test_real_files_keep_their_attributes(machines: Machines, tmp_path: Path, arguments: str, result: int) -> None:
     outside = make_tree(tmp_path / "outside")
@@ -111,7 +111,6 @@ def test_real_files_keep_their_attributes(machines: Machines, tmp_path: Path, ar
     assert output == [str(result)]
 
 
-@pytest.mark.smoke
 def test_a_wipe_does_not_follow_a_link_that_replaces_the_directory(machines: Machines, tmp_path: Path) -> None:
     outside = make_tree(tmp_path / "outside")
     before = times_of_change(outside)
@@ -123,6 +122,7 @@ def test_a_wipe_does_not_follow_a_link_that_replaces_the_directory(machines: Mac
     assert times_of_change(outside) == before
 
 
+@pytest.mark.slow
 def test_a_power_loss_does_not_follow_a_link_that_replaces_the_directory(machines: Machines, tmp_path: Path) -> None:
     outside = make_tree(tmp_path / "outside")
     before = times_of_change(outside)
@@ -133,6 +133,7 @@ def test_a_power_loss_does_not_follow_a_link_that_replaces_the_directory(machine
     assert times_of_change(outside) == before
 
 
+@pytest.mark.slow
 def test_replicas_are_siblings_and_share_the_files_outside(machines: Machines, tmp_path: Path) -> None:
     script = (
         'data=$(dirname $PWD)/n2/data; mkdir -p $data; ln -s $data to; echo a > to/file; echo b > "$0"; readlink to'
@@ -144,6 +145,7 @@ def test_replicas_are_siblings_and_share_the_files_outside(machines: Machines, t
     assert not (tmp_path / "note").exists()
 
 
+@pytest.mark.slow
 def test_write_protected_directories_are_removed_with_the_run() -> None:
     record = ClusterRecord.begin("simulated")
     (record.data / "n1/closed/inner").mkdir(parents=True)

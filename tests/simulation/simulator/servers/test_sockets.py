@@ -12,8 +12,6 @@ import pytest
 from tests.simulation.simulator.servers import socket_cases
 from tests.simulation.simulator.servers.support import PYTHON, Machines
 
-pytestmark = [pytest.mark.slow, pytest.mark.smoke]
-
 
 def _has_ipv6() -> bool:
     try:
@@ -23,6 +21,7 @@ def _has_ipv6() -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_one_program_observes_the_same_on_the_kernel_and_under_the_tracer(machines: Machines) -> None:
     skipped = [] if _has_ipv6() else ["dual_stack"]
     command = [PYTHON, "-S", socket_cases.__file__, *skipped]
@@ -89,6 +88,7 @@ def test_a_machine_knows_only_the_names_and_interfaces_of_the_run(machines: Mach
     ]
 
 
+@pytest.mark.slow
 def test_two_programs_of_a_machine_meet_at_a_unix_socket(machines: Machines) -> None:
     machines.python(
         "n1",
