@@ -15,7 +15,15 @@ import pytest
 from tests.support import ROOT
 from tests.support.tiers import has_only_slow_tests
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("tiers")]  # the tests share the collection
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tiers")]  # the tests share the collection
+
+MAIN_JOB = {
+    "test_the_last_case_of_the_quickstart_is_valid_and_checked_the_same_again",
+    "test_the_first_case_of_the_quickstart_in_containers",
+    "test_init_describes_the_store_and_a_search_finds_its_stale_read",
+    "test_a_builtin_campaign_runs_by_its_name_next_to_packages_called_like_our_directories[wheel]",
+    "test_a_builtin_campaign_runs_by_its_name_next_to_packages_called_like_our_directories[git]",
+}
 
 LIST_MARKERS = """
 import json, sys, pytest
@@ -58,7 +66,7 @@ def selected_by(script):
 
 
 def selected_by_make(target):
-    command = ["make", "--dry-run", target, "TESTS="]
+    command = ["make", "--dry-run", target, "TESTS="]  # without the directories of a calling `make`
     return selected_by(subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout)
 
 
@@ -71,6 +79,10 @@ def test_ci_selects_each_test_once_that_is_not_long():
     assert {"test", "lint"} <= set(re.findall(r"make ([a-z-]+)$", script, re.MULTILINE))
     selected = selected_by_make("test") + selected_by_make("lint") + selected_by(script)
     assert selected == Counter(test for test, markers in markers_by_test().items() if "long" not in markers)
+
+
+def test_the_main_job_stays_in_ci():
+    assert {test.partition("::")[2] for test, markers in markers_by_test().items() if "long" not in markers} >= MAIN_JOB
 
 
 def test_make_test_has_tests_of_every_package():

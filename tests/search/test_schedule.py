@@ -17,7 +17,7 @@ from tests.search.test_real_search import describe, play, search_of
 from tests.support import ROOT
 from tests.support.search_runs import capable_machine, damage, violation  # noqa: F401
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.slow
 
 SEARCHES = {
     "viewstore": lambda directory: search_of(ROOT / "bench/viewstore/store.yaml"),
@@ -36,6 +36,7 @@ def test_the_order_of_the_runs(tmp_path, name, outcome):
     assert "".join(lines) == external_file(f"orders/{name}-{outcome}.txt")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SEARCHES)
 def test_a_dry_run_has_the_real_order_and_leaves_the_search_unchanged(tmp_path, name):
     search = SEARCHES[name](tmp_path)
@@ -51,6 +52,7 @@ def test_a_dry_run_has_the_real_order_and_leaves_the_search_unchanged(tmp_path, 
     ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_patterns", [True, False])
 def test_a_milder_finding_is_reduced_after_the_worst(tmp_path, has_patterns):
     small = {"clients": {"concurrency": 2}, "duration_seconds": 7, "explore": {"triggers": {}}}

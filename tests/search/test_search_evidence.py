@@ -19,7 +19,7 @@ from tests.search.test_real_search import (  # noqa: F401
 )
 from tests.support.staged_runs import WRITES
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.slow
 
 
 def test_a_slow_system_gets_as_much_time_as_a_fast_one(tmp_path):
@@ -32,12 +32,14 @@ def test_a_slow_system_gets_as_much_time_as_a_fast_one(tmp_path):
     assert [run.subject for run in search.state.runs].count(0) == 31
 
 
+@pytest.mark.long
 def test_a_search_names_the_ballast_before_it_has_tested_the_values(tmp_path):
     search = search_of(describe(tmp_path))
     (sentence,) = describe_ballast(search.plans[0], search.state, 0)
     assert sentence.startswith("Not tried yet")
 
 
+@pytest.mark.long
 def test_a_finding_needs_only_what_all_its_runs_have_met(tmp_path):
     events = iter([["hole in a file", "write"], ["hole in a file", "torn append"]])
 

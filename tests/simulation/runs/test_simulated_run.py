@@ -21,8 +21,6 @@ from rashomon.harness.spec.run import RunSpec
 from tests.support.simulations import STORM, simulated_spec
 from tests.support.snapshots import wording
 
-pytestmark = pytest.mark.slow
-
 LOSES_WRITES: dict[str, Any] = {
     "system": {"name": "primary-backup", "options": {"replication": "async"}},
     "nemesis": {
@@ -164,6 +162,7 @@ class GarbledHeaders(Kill):
         return super().unsupported_reason(setting)
 
 
+@pytest.mark.slow
 def test_a_fault_that_cannot_be_simulated_is_rejected_with_another_cluster_named(tmp_path: Path) -> None:
     campaign = tmp_path / "virtual.yaml"
     campaign.write_text(CAMPAIGN.replace("{kill:", f"{{{__name__}:GarbledHeaders:"))
