@@ -8,7 +8,8 @@ nor killed with them. In a Compose project, each intercepted service has its own
 |---|---|
 | server        | the event loop, and the requests of the harness |
 | disks         | chooses the writes and syncs that reach the server, and fails or delays them |
-| undo_log      | follows the changes and syncs of a replica's files and directory entries, for power loss and `sync-fails` |
+| undo_log      | follows the changes and syncs of a replica's files, for power loss and `sync-fails` |
+| entry_log     | keeps the uncommitted creations, renames and deletes of a replica |
 | undo_file     | keeps the durable content of one file |
 | points        | counts a replica's crash points, and holds it at one of them |
 | files         | finds the file that a call changes |

@@ -10,23 +10,23 @@ import mmap
 import os
 import stat
 import time
-from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from rashomon.harness.byte_ranges import END
 from rashomon.harness.call_server import files
+from rashomon.harness.call_server.entry_log import EntryLog
 from rashomon.harness.call_server.files import FileLocation
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.process import process_id
-from rashomon.harness.call_server.undo_file import Identity, UndoFile, has_left_call, identity_of, path_of
+from rashomon.harness.call_server.undo_file import Identity, UndoFile, identity_of, path_of
 from rashomon.harness.linux.native import Syscall
 from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.harness.linux.tracing import BadAddress
-from rashomon.harness.logged_files import EntryChange, LoggedFile
+from rashomon.harness.logged_files import LoggedFile
 
 _MAP_SHARED, _MAP_ANONYMOUS = 0x1, 0x20
 _KEEP_SIZE, _ZEROES_RANGE, _MOVES_REST = 0x1, 0x12, 0x28  # modes of fallocate(2)
@@ -46,87 +46,9 @@ TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
 """The calls that the undo log needs in addition to those of disk faults. `mprotect` is left out, because a signal could
 fail it, and runtimes call it all the time.
 """
-_COMMIT_SECONDS = 5.0
-"""The interval at which ext4 commits its journal without any sync."""
-_MAX_CHANGES = 128
-"""Older changes count as committed, because each change can hold a descriptor."""
-_RENAME_EXCHANGE = 2
-
-
-class _PendingEntry(NamedTuple):
-    change: EntryChange
-    removed: int | None
-    """A descriptor that keeps the deleted or replaced file in existence."""
-
-
-class EntryLog:
-    """The creations, renames and deletes of one replica since the last commit, the oldest first.
-
-    The rules are those of ext4 with its default options. Its journal keeps all such changes in one order, and a commit
-    stores all of them, whatever their directory. A commit is possible at any time, so the log is committed whenever
-    there is a doubt.
-    """
-
-    def __init__(self) -> None:
-        self._pending: deque[_PendingEntry] = deque()
-        self._unfinished_by_thread: dict[int, tuple[int, Sequence[Path]]] = {}
-        """The number and the paths of each call that the kernel may not have executed yet."""
-
-    def __bool__(self) -> bool:
-        return bool(self._pending)
-
-    def add(self, call: SuspendedCall, root: str, paths: Sequence[Path]) -> None:
-        """Record a call that the kernel is about to execute. `paths` begin at `root`, and lead through no symbolic link."""
-        is_racing = self._is_racing(call.tid, paths)
-        verb = files.PATH_CALLS[call.number].verb
-        reached = [f"{root}{path}" for path in paths]
-        if os.path.lexists(reached[0]) == (verb in ("rename", "delete")):  # otherwise the call changes no entry
-            self._unfinished_by_thread[call.tid] = call.number, paths
-            is_exchange = call.number == Syscall.RENAMEAT2 and call.arguments[4] & _RENAME_EXCHANGE
-            kind = "exchange" if is_exchange else verb if verb in ("rename", "delete") else "creation"
-            inode = os.lstat(reached[0]).st_ino if verb == "rename" else 0
-            removed = None
-            if kind in ("rename", "delete"):
-                with suppress(FileNotFoundError):
-                    removed = os.open(reached[-1], os.O_PATH | os.O_NOFOLLOW)
-            link = "" if removed is None else path_of(removed)
-            change = EntryChange(kind, root, list(map(str, paths)), inode, link, time.time())
-            self._pending.append(_PendingEntry(change, removed))
-        if is_racing:
-            self.commit()
-        self._commit_old()
-
-    def _is_racing(self, caller: int, paths: Sequence[Path]) -> bool:
-        """Return whether another thread is changing one of these entries or their parents, so that the order is unknown."""
-        self._unfinished_by_thread = {
-            tid: (number, changed)
-            for tid, (number, changed) in self._unfinished_by_thread.items()
-            if tid != caller and not has_left_call(tid, number)
-        }
-        others = [other for _, changed in self._unfinished_by_thread.values() for other in changed]
-        return any(path.is_relative_to(other) or other.is_relative_to(path) for path in paths for other in others)
-
-    def commit(self) -> None:
-        while self._pending:
-            self._commit_oldest()
-
-    def _commit_old(self) -> None:
-        since = time.time() - _COMMIT_SECONDS
-        while self._pending and (len(self._pending) > _MAX_CHANGES or self._pending[0].change.changed_at < since):
-            self._commit_oldest()
-
-    def _commit_oldest(self) -> None:
-        if (removed := self._pending.popleft().removed) is not None:
-            os.close(removed)
-
-    def changes(self) -> list[EntryChange]:
-        """Return the changes that a power loss would undo now."""
-        self._commit_old()
-        return [pending.change for pending in self._pending]
-
-    def removed_files(self) -> set[Identity]:
-        """Return the files that a power loss may bring back."""
-        return {identity_of(os.fstat(removed)) for _, removed in self._pending if removed is not None}
+_TOO_MANY_REMOVED = (
+    "it has deleted or replaced more files without a sync than the call server can keep open: raise `ulimit -Hn`"
+)
 
 
 @dataclass(eq=False)
@@ -181,7 +103,7 @@ class UndoLog:
         self.output: Identity | None = None
         """The file that receives the replica's log."""
         self.failure = ""
-        """An error that may have hidden a sync."""
+        """Why the log cannot be trusted, or an empty string."""
         self._processes = processes
         self._entries: dict[Identity, _Entry] = {}
         self._closed: dict[Identity, _Entry] = {}
@@ -215,7 +137,7 @@ class UndoLog:
             pass  # the call will fail, or its thread has been killed
         except OSError as error:
             if call.is_pending():
-                self.failure = self.failure or str(error)
+                self.failure = self.failure or f"the call server may have missed a sync ({error})"
 
     # Finding the file
 
@@ -475,14 +397,15 @@ class UndoLog:
     def take(self, since: float) -> tuple[Any, ...]:
         """Describe the files of the stopped replica. They stay open, and unchanged by later calls, until `clear`.
 
-        Returns an error that may have hidden a sync, each `LoggedFile`, the inode number and the `LoggedFile.calls` of each
+        Returns why the log cannot be trusted, each `LoggedFile`, the inode number and the `LoggedFile.calls` of each
         closed file, and each `EntryChange`.
         """
         logged = [self._describe(entry, since) for entry in self._entries.values()]
         closed = [(inode, entry.count_calls(since)) for (_, inode), entry in self._closed.items()]
         changes = self._entry_log.changes()
+        failure = self.failure or ("" if self._entry_log.is_complete else _TOO_MANY_REMOVED)
         self._set_aside()
-        return self.failure, logged, closed, changes
+        return failure, logged, closed, changes
 
     def _set_aside(self) -> None:
         """Begin an empty log. The present files stay open until `clear`."""

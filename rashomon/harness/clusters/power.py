@@ -28,6 +28,7 @@ import shutil
 import stat
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -116,7 +117,7 @@ class ReplicaLog(NamedTuple):
         failure, rows, closed, entries = self.server.request("take", replica=self.replica, since=since)
         try:
             if failure:
-                raise ClusterError(f"the call server may have missed a sync ({failure})")
+                raise ClusterError(failure)
             name_by_inode = {path.stat().st_ino: name for name, path in paths_by_name.items()}
             files = {}
             deleted = []
@@ -276,7 +277,7 @@ def leave_part(descriptor: int, left: PartialFile) -> int:
     return written_size - left.start
 
 
-# Undoes the creations, renames and deletes that `call_server/undo_log.py` has recorded.
+# Undoes the creations, renames and deletes that `call_server/entry_log.py` has recorded.
 #
 # The latest change is undone first, so each step leaves a state that the replica's directories really had. If a change cannot
 # be undone, it and all earlier changes stay, as after a commit of the journal. The paths lead through the replica's own
@@ -288,7 +289,7 @@ def leave_part(descriptor: int, left: PartialFile) -> int:
 def undo_entries(changes: Sequence[EntryChange]) -> Iterator[EntryChange]:
     """Undo the changes of a stopped replica, and yield those that were undone. A recorded call may have failed."""
     with ExitStack() as stack:
-        restorer = _Restorer(stack)
+        restorer = _Restorer(stack, changes)
         for change in reversed(changes):
             paths = [Path(change.root + path) for path in change.paths]
             first = paths[0]
@@ -340,10 +341,12 @@ def _is_directory(path: Path) -> bool:
 class _Restorer:
     """Gives deleted files their names again. Linux cannot link a file that has lost its last name, so that is copied."""
 
-    def __init__(self, stack: ExitStack) -> None:
+    def __init__(self, stack: ExitStack, changes: Sequence[EntryChange]) -> None:
         self._stack = stack
+        statuses = (Path(change.removed).stat() for change in changes if change.removed)
+        self._removals_by_file = Counter((status.st_dev, status.st_ino) for status in statuses)
         self._copy_by_file: dict[tuple[int, int], int] = {}
-        """A descriptor of each copy, to which the other names of the same file are linked."""
+        """A descriptor of each copy to which other names of the same file will be linked."""
         self._original_by_copy: dict[int, int] = {}
 
     def original_inode(self, path: Path) -> int | None:
@@ -354,9 +357,15 @@ class _Restorer:
         return self._original_by_copy.get(inode, inode)
 
     def restore(self, removed: Path, path: Path) -> None:
+        original = os.open(removed, os.O_PATH)
+        try:
+            self._link_or_copy(removed, original, path)
+        finally:
+            os.close(original)
+
+    def _link_or_copy(self, removed: Path, original: int, path: Path) -> None:
         status = removed.stat()
         identity = status.st_dev, status.st_ino
-        original = self._open(removed, 0)
         with suppress(OSError):  # without `src_dir_fd`, Python would not follow the link in /proc
             os.link(f"/proc/self/fd/{self._copy_by_file.get(identity, original)}", path, src_dir_fd=original)
             return
@@ -372,9 +381,7 @@ class _Restorer:
             os.lchown(path, status.st_uid, status.st_gid)
         if not path.is_symlink():
             shutil.copystat(removed, path)
-        self._copy_by_file[identity] = self._open(path, os.O_NOFOLLOW)
+        if self._removals_by_file[identity] > 1:
+            self._copy_by_file[identity] = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+            self._stack.callback(os.close, self._copy_by_file[identity])
         self._original_by_copy[path.lstat().st_ino] = status.st_ino
-
-    def _open(self, path: Path, flags: int) -> int:
-        self._stack.callback(os.close, descriptor := os.open(path, os.O_PATH | flags))
-        return descriptor

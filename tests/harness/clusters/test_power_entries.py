@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.faults.partial_writes import PartialWrites
 from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.files import LocalFiles
@@ -295,6 +296,41 @@ def test_many_files_need_few_descriptors(tmp_path, step):
         replica = Replica(server, tmp_path)
         resource.prlimit(server._server.pid, resource.RLIMIT_NOFILE, (200, 200))
         assert replica.run(f"for name in map(str, range(250)): {step}\nwrite(new('old'), b'x')") == Loss(1, {})
+
+
+CHURNS = {
+    "scratch files": "close(new('d/a')); unlink('d/a')",
+    "written scratch files": "write(f := new('d/a'), b'x'); close(f); unlink('d/a')",
+    "overlapping scratch files": "close(new(f'd/{n + 1}')); libc.unlink(b'd/%d' % n)",
+    "replacements": "close(new('d/a')); rename('d/a', 'd/b')",
+    "directories": "mkdir(f'd/{n}')",
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("churn", CHURNS)
+def test_a_rename_is_undone_however_many_changes_follow(replica, churn):
+    replica.execute(f"synced('new', b'x'); rename('new', 'old')\nfor n in range(200): {CHURNS[churn]}")
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(list(Path("/proc/self/fd").iterdir())) + 50, limits[1]))
+    try:
+        replica.run()
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    assert replica.files() == {"old": OLD, "new": b"x"}
+    assert not any((replica.folder / "d").iterdir())
+
+
+@pytest.mark.long
+def test_a_power_loss_fails_while_changes_are_forgotten_for_lack_of_descriptors(tmp_path):
+    require_disk_errors()
+    replacements = "for _ in range(100): close(new('a')); rename('a', 'old')"
+    with temporary_call_server(disks=True, undo=True) as server:
+        replica = Replica(server, tmp_path)
+        resource.prlimit(server._server.pid, resource.RLIMIT_NOFILE, (200, 200))
+        with pytest.raises(ClusterError, match="ulimit -Hn"):
+            replica.run(replacements)
+        assert undone(replica.run(replacements, "fsync(open('.', 0)); unlink('old')")) == ["delete of old"]
 
 
 @pytest.mark.long
