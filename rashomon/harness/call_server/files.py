@@ -179,9 +179,13 @@ class FileLocation:
         if not shown.startswith("/"):
             return None
         status = os.stat(link)
+        return self._name_of(tid, self.remaining_path(tid, shown, status), status)
+
+    def remaining_path(self, tid: int, shown: str, status: os.stat_result) -> str:
+        """Return the path that /proc has `shown` for a file, or another path of the file if that path has been removed."""
         if shown.endswith(DELETED) and status.st_nlink:
-            shown = self._other_path(tid, shown, status) or shown
-        return self._name_of(tid, shown, status)
+            return self._other_path(tid, shown, status) or shown
+        return shown
 
     def _name_of_mapped(self, tid: int, shown: str) -> str | None:
         return self._name_of(tid, shown, None if shown.endswith(DELETED) else os.stat(_in_root(tid, shown)))

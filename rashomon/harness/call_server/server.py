@@ -9,7 +9,8 @@
 | `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
 | `refusal` | `replica` | the seconds since its current processes were last denied asynchronous I/O, or null |
 | `track`   | `replica`, and the `location` of the files that its undo log covers from now on | null |
-| `sync`    | `replica`, all of whose files count as synced | null |
+| `sync`    | `replica`, and the `path` of the file that counts as synced, or an empty string for all files | null |
+| `suspend` | `replica`, which is about to restart with its unsynced changes | null |
 | `take`    | `replica`, and `since` when its calls count | see `UndoLog.take` |
 | `clear`   | `replica`, whose undo log is emptied | null |
 | `watch`   | `replica`, whose crash points are counted from now on | null |
@@ -191,6 +192,8 @@ class CallServer:
                 self._forget_processes(name)
                 self._starts_by_descriptor[descriptor] = self._listener_for(descriptor, name, pid), name, pid
                 self._poller.register(descriptor, select.POLLIN)
+                if details.get("is_container") and name in self._logs:
+                    self._logs[name].resume(pid)
             case request:
                 self._respond(self._execute(request))
 
@@ -243,6 +246,10 @@ class CallServer:
                 return log.take(since)
             case {"request": "clear"}:
                 log.clear()
+            case {"request": "suspend"}:
+                log.suspend()
+            case _:
+                raise ValueError(f"unknown request: {request}")
         return None
 
     def _listener_for(self, descriptor: int, name: str, pid: int) -> FilterListener:

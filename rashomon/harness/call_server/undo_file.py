@@ -56,6 +56,21 @@ class UndoFile:
     def is_synced(self) -> bool:
         return self._durable is None and not self._unfinished_by_thread
 
+    def reopen(self, path: str) -> bool:
+        """Reach the file through another mount from now on. Return False if it is not found at `path`."""
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        except OSError:
+            return False
+        old, new = os.fstat(self.descriptor), os.fstat(descriptor)
+        if (old.st_ino, old.st_ctime_ns) != (new.st_ino, new.st_ctime_ns):
+            os.close(descriptor)
+            return False
+        os.close(self.descriptor)
+        self.descriptor = descriptor
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)  # see `_save`
+        return True
+
     def has_only_overwrites(self) -> bool:
         """Return whether the unsynced writes need no new blocks. A page of zeros may have been a hole or preallocated."""
         if self._durable is None or self.is_mapped or self.size != os.fstat(self._durable).st_size:

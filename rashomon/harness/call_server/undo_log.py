@@ -66,6 +66,8 @@ class _Entry:
     changed_at: float = 0.0
     size_at_replacement: int = 0
     """The size with which the file was last renamed over another file."""
+    path_at_stop: str = ""
+    """The path by which the replica's previous processes knew the file, until the next processes begin."""
     untold: set[tuple[int, int]] = field(default_factory=set)
     """The processes and descriptors that were open during the last failed sync, and have not reported it."""
     write_times: list[float] = field(default_factory=list)
@@ -96,7 +98,10 @@ class _Entry:
 
 
 class UndoLog:
-    """The files that one replica has changed since its start. `processes` returns a thread of each of its processes."""
+    """The files that one replica has changed. `processes` returns a thread of each of its processes.
+
+    Unsynced changes outlive a restart, as they do in the page cache: see `suspend` and `resume`.
+    """
 
     def __init__(self, processes: Callable[[], Collection[int]]) -> None:
         self.location = FileLocation()
@@ -116,23 +121,25 @@ class UndoLog:
         self._root_by_namespace: dict[int, str] = {}
         self._last_call_at = self._pruned_at = 0.0
         self._open_after_pruning = 0
+        self._is_suspended = False
 
     def observe(self, call: SuspendedCall, is_script: bool, has_failed: bool) -> None:
         """Handle a call that the kernel is about to execute, or a sync that `has_failed`. What a script does is durable."""
         self._last_call_at = time.time()
+        is_durable = is_script or self._is_suspended  # such as the calls of `prepare`
         try:
             if has_failed:
                 self._fail_sync(call)
             elif call.number == Syscall.SYNCFS and files.descriptor_of(call) == -1:  # see `inside.py`
                 if not is_script:
-                    self.clear()
+                    self.resume(call.tid)
             elif call.number in (*files.SYNCS, Syscall.SYNC):
                 self._sync(call)
             else:
                 if call.number in _ENTRY_CALLS:
-                    self._change_entries(call, is_script)
-                if entry := self._changed_entry(call, may_be_new=not is_script):
-                    self._change(call, entry, is_script)
+                    self._change_entries(call, is_durable)
+                if entry := self._changed_entry(call, may_be_new=not is_durable):
+                    self._change(call, entry, is_durable)
         except (FileNotFoundError, ProcessLookupError, BadAddress):
             pass  # the call will fail, or its thread has been killed
         except OSError as error:
@@ -220,14 +227,18 @@ class UndoLog:
                 if rank < _RECENT_FILES or not entry.is_synced:
                     continue
                 self._closed[identity] = entry
-            self._direct.discard(entry)
-            self._entries.pop(identity).file.close()
+            self._close(identity)
         self._pruned_at = self._last_call_at
         self._open_after_pruning = len(self._entries)
 
+    def _close(self, identity: Identity) -> None:
+        entry = self._entries.pop(identity)
+        self._direct.discard(entry)
+        entry.file.close()
+
     # Changes
 
-    def _change(self, call: SuspendedCall, entry: _Entry, is_script: bool) -> None:
+    def _change(self, call: SuspendedCall, entry: _Entry, is_durable: bool) -> None:
         file = entry.file
         entry.changed_at = self._last_call_at
         entry.has_new_blocks |= call.number not in files.WRITES
@@ -237,7 +248,7 @@ class UndoLog:
             entry.is_mapped |= bool(call.arguments[2] & mmap.PROT_WRITE)
             if entry.is_mapped and entry.is_tracked:
                 file.map()
-        elif is_script:
+        elif is_durable:
             self._entry_log.commit()
             file.write_synchronously(call)
         elif call.number in (*files.WRITES, *files.COPIES):
@@ -272,7 +283,7 @@ class UndoLog:
             if write.is_direct:
                 self._direct.add(entry)
 
-    def _change_entries(self, call: SuspendedCall, is_script: bool) -> None:
+    def _change_entries(self, call: SuspendedCall, is_durable: bool) -> None:
         """Handle a call that may create, rename or delete a directory entry."""
         verb = files.PATH_CALLS[call.number].verb
         try:
@@ -280,7 +291,7 @@ class UndoLog:
             if verb == "open" and not flags & os.O_CREAT:
                 return
             names, shown = zip(*(self.location.locate_entry(call.tid, path) for path in paths), strict=True)
-            if all(names) and not is_script:
+            if all(names) and not is_durable:
                 root = self._hold_root(call.tid)
                 if os.path.samefile(f"{root}{shown[0].parent}", paths[0].parent):  # the thread may have called `chroot`
                     self._entry_log.add(call, root, shown)
@@ -392,6 +403,43 @@ class UndoLog:
                 }
             entry.untold.discard((process_id(call.tid), files.descriptor_of(call)))
 
+    # Restarts
+
+    def suspend(self) -> None:
+        """Keep only the unsynced changes of the stopped replica, and release its mounts. Its next start has new mounts."""
+        removed = self._entry_log.removed_files()
+        for identity, entry in list(self._entries.items()):
+            entry.catch_up(caller=None)
+            can_return = identity in removed or os.fstat(entry.file.descriptor).st_nlink
+            if entry.is_tracked and can_return and not entry.file.is_synced:
+                entry.path_at_stop = entry.path_at_stop or os.readlink(path_of(entry.file.descriptor))
+            else:
+                self._close(identity)
+        self._closed.clear()
+        self._release_mounts()
+        self._is_suspended = True
+
+    def resume(self, tid: int) -> None:
+        """Continue in the mounts of a thread that is about to start the programs. Without a `suspend`, begin an empty log."""
+        if not self._is_suspended:
+            self.clear()
+            return
+        try:
+            root = self._hold_root(tid)
+        except OSError:  # the thread has been killed, and the next start tries again
+            return
+        self._entry_log.move_to(root)
+        for identity, entry in list(self._entries.items()):
+            if not os.fstat(entry.file.descriptor).st_nlink:
+                continue
+            path = self.location.remaining_path(tid, entry.path_at_stop, os.fstat(entry.file.descriptor))
+            entry.path_at_stop = ""
+            if entry.file.reopen(root + path):  # a new overlay has another device number
+                self._entries[identity_of(os.fstat(entry.file.descriptor))] = self._entries.pop(identity)
+            else:  # its syncs might be missed
+                self._close(identity)
+        self._is_suspended = False
+
     # The end of the replica
 
     def take(self, since: float) -> tuple[Any, ...]:
@@ -400,6 +448,8 @@ class UndoLog:
         Returns why the log cannot be trusted, each `LoggedFile`, the inode number and the `LoggedFile.calls` of each
         closed file, and each `EntryChange`.
         """
+        if self._is_suspended:  # it was killed before its programs began, so there are no mounts in which to undo anything
+            self.clear()
         logged = [self._describe(entry, since) for entry in self._entries.values()]
         closed = [(inode, entry.count_calls(since)) for (_, inode), entry in self._closed.items()]
         changes = self._entry_log.changes()
@@ -432,9 +482,13 @@ class UndoLog:
     def clear(self) -> None:
         """Release all files, which then count as synced."""
         self._set_aside()
+        self._release_mounts()
+        self._is_suspended = False
+        self.failure = ""
+
+    def _release_mounts(self) -> None:
         self._held.close()
         self._root_by_namespace.clear()
-        self.failure = ""
 
 
 def _may_map(tid: int, descriptor: int) -> bool:

@@ -13,7 +13,8 @@ Differences from a real power loss:
   `zeros` can occur on ext4, `torn` on ext4 and XFS, and `hole` also on btrfs, with their default mount options.
 - Unsynced data is lost whatever its age, whereas Linux writes most data back after about 30 seconds.
 - A write with `O_DIRECT` waits in the disk's cache until the replica syncs any file. `sync_file_range` makes nothing durable.
-- A file counts as synced when the replica starts, when another program changes it, or when its timestamp is set forward.
+- A file counts as synced when another program changes it, or when its timestamp is set forward. All files do so when a replica
+  starts before the workload, restarts after a failed sync, or has a file damaged.
 - A file is not rolled back if it was written outside the replica's directory and then moved in, cannot be read, or was changed
   through a mapping that `mprotect` made writable. A volume to which another running service can write is skipped.
 """
@@ -63,8 +64,8 @@ class _TakenLog(NamedTuple):
     """The undo log of a stopped replica. Files are given by their names."""
 
     files: Mapping[str, LoggedFile]
-    deleted: Sequence[tuple[str, LoggedFile]]
-    """The files that have lost their last name, with that name."""
+    deleted: Sequence[LoggedFile]
+    """The files that have lost their last name."""
     closed: Mapping[str, FileUse]
     entries: Sequence[EntryChange]
 
@@ -87,6 +88,9 @@ class ReplicaLog(NamedTuple):
 
     def clear(self) -> None:
         self.server.request("clear", replica=self.replica)
+
+    def suspend(self) -> None:
+        self.server.request("suspend", replica=self.replica)
 
     def drop_failed_writes(self, paths_by_name: Mapping[str, Path], tracked_name: TrackedName) -> Loss:
         with self._taken(paths_by_name, tracked_name, since=0.0) as log:
@@ -127,7 +131,7 @@ class ReplicaLog(NamedTuple):
                 status = Path(file.path).stat()
                 name = name_by_inode.get(status.st_ino) if path.endswith(DELETED) else tracked_name(path)
                 if not status.st_nlink:
-                    deleted.append((tracked_name(path.removesuffix(DELETED)) or path, file))
+                    deleted.append(file)
                 elif name and name in paths_by_name:
                     files[name] = file
                 elif not (name and file.is_tracked):  # otherwise it is shared memory, which any kill discards
@@ -168,9 +172,9 @@ def _with_undone_entries(loss: Loss, log: _TakenLog, tracked_name: TrackedName, 
             changes.clear()
         else:
             changes.append(change)
-    returning = {Path(change.removed).stat().st_ino for change in changes if change.removed}
-    for name, file in log.deleted:
-        if Path(file.path).stat().st_ino in returning:
+    returning = {Path(change.removed).stat().st_ino: change.paths[-1] for change in changes if change.removed}
+    for file in log.deleted:
+        if (path := returning.get(Path(file.path).stat().st_ino)) and (name := tracked_name(path)):
             _roll_back_all({name: file}, NO_PARTIAL_WRITES, only_failed=False)
     file_by_name = {file.name: file for file in loss.files}
     for change in undo_entries(changes):

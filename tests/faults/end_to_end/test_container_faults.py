@@ -173,6 +173,21 @@ def test_a_power_loss_undoes_a_rename_in_a_volume(trial: Trial) -> None:
     assert anomalies(results) in ({"lost write"}, {"stale read"}), results["reason"]
 
 
+@pytest.mark.parametrize("bug", ["no-sync", "none"])
+def test_a_power_loss_reaches_the_changes_from_before_a_restart(trial: Trial, bug: str) -> None:
+    describe(trial, {"store": RESTRICTED | {"command": [bug]}}, ["store"])
+    steps = scenario(("disk-slow", {}), ("restart", {}), ("kill", {"power": True}))
+    results = results_of(trial, json.dumps({"systems": "store.yaml", "scenario": steps}))
+    assert bool(anomalies(results) & {"lost write", "stale read"}) == (bug != "none"), results["reason"]
+
+
+def test_the_files_of_a_containers_first_start_count_as_synced(trial: Trial) -> None:
+    describe(trial, {"store": RESTRICTED | {"command": ["no-sync"]}}, ["store"])
+    results_of(trial, json.dumps({"systems": "store.yaml", "scenario": scenario(("kill", {"power": True}))}))
+    assert trial.has_happened('"effective":true', "in data/journal")
+    assert not trial.has_happened("creation of data/journal")
+
+
 def test_assertions_need_no_shell_and_services_can_have_any_name(trial: Trial) -> None:
     count = ["journal-store", "keys"]
     assertions = {

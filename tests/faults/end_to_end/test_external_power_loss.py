@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -128,6 +129,16 @@ def test_a_crash_is_no_finding_if_a_log_file_has_an_interrupted_call(tmp_path: P
 def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:
     with pytest.raises(RunFailed, check=message_matches(snapshot(r"n1 .*exit code 5.*no such table"))):
         run_until(tmp_path, bool, "sleep 999 & echo no such table; exit 5", faults=POWER)
+
+
+@pytest.mark.long
+def test_what_a_clean_shutdown_has_not_synced_is_lost_after_the_restart(tmp_path: Path) -> None:
+    stop = "trap 'echo saved > snapshot; exit' TERM"
+    announce = "while sleep 0.1; do [ ! -s snapshot ] || echo ready to lose; done"
+    script = f'touch snapshot; echo "has $(wc -c < snapshot)"; {stop}; {STORE} & {announce}'
+    faults = {"both": [{"restart": {"at_seconds": [0], "for_seconds": 0.1}}, ONE_POWER_LOSS]}
+    run_until(tmp_path, lambda history: len(completed(history, "heal")) > 1, script, faults=faults)
+    assert re.findall(r"has (\d+)", next(tmp_path.rglob("logs/n1.log")).read_text()) == ["0", "6", "0"]
 
 
 def test_a_script_keeps_its_write_next_to_an_unsynced_write_of_the_replica(tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ from rashomon.node.synced import lose_unsynced
 
 
 class ReplicaFiles(Protocol):
-    """The files of a replica, and their changes since its latest start. Methods raise `ClusterError` or `OSError`."""
+    """The files of a replica, and their unsynced changes. Methods raise `ClusterError` or `OSError`."""
 
     def location(self) -> Mapping[str, Any]:
         """Return the fields of `InterceptedDisk` by which the call server recognizes the files."""
@@ -46,6 +46,9 @@ class ReplicaFiles(Protocol):
 
     def discard_trace(self) -> None:
         """Let the present files of the stopped replica count as synced."""
+
+    def suspend_trace(self) -> None:
+        """Keep the unsynced changes of the stopped replica for its restart."""
 
 
 @dataclass(frozen=True)
@@ -121,6 +124,10 @@ class LocalFiles:
     def discard_trace(self) -> None:
         if self.log:
             self.log.clear()
+
+    def suspend_trace(self) -> None:
+        if self.log:
+            self.log.suspend()
 
 
 def name_in_project(path: Path, project: Path) -> str:

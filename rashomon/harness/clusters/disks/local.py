@@ -106,7 +106,7 @@ class LocalDisks:
         project: Path | None = None,
         is_traced: bool = False,
     ) -> None:
-        """Drop the data whose sync failed, and begin a new undo log if the replica `is_traced`. See `LocalFiles`."""
+        """Drop the data whose sync failed, and prepare the undo log if the replica `is_traced`. See `LocalFiles`."""
         log = power.ReplicaLog(self.server, replica) if is_traced and self.server else None
         files = LocalFiles(directory, log, spared, project)
         if log:
@@ -117,7 +117,10 @@ class LocalDisks:
         """Do the same for a replica whose files may be elsewhere, such as in a container."""
         disk = self._disks.setdefault(replica, _ReplicaDisk(files))
         self._drop_failed_writes(replica)
-        files.discard_trace()
+        if self.workload_began_at == -math.inf:  # the files of the set-up count as synced
+            files.discard_trace()
+        else:
+            files.suspend_trace()
         disk.files = files
         disk.calls_at_start = disk.calls
         disk.changed_at = -math.inf
@@ -310,7 +313,8 @@ class LocalDisks:
     def damage(self, replica: str, damage: FileDamage) -> DamagedFile:
         disk = self._disks[replica]
         with disk.files_lock:
-            self._drop_failed_writes(replica)  # a later rollback would undo the damage
+            self._drop_failed_writes(replica)
+            disk.files.discard_trace()  # a later rollback would undo the damage
             try:
                 damaged = disk.files.damage(damage)
             except OSError as error:

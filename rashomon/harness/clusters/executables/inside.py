@@ -306,7 +306,7 @@ class _MemberPrograms:
         unfinished.unlink()
 
     def start(self) -> None:
-        _libc.syncfs(-1)  # fails, but tells an undo log that the present files count as synced
+        _libc.syncfs(-1)  # fails, but tells an undo log that the mounts are complete, and the programs begin
         for name, command in self._config["run"].items():
             self._name_by_pid[self._spawn(command)] = name
 

@@ -38,7 +38,7 @@ from rashomon.harness.systems.place import Environment
 
 SOCKET = "{}.calls"
 """Given the name of a service, the name of its interceptor's socket."""
-_METHODS = ("launch", "freeze", "crash", "drop_failed_writes", "damage", "discard_trace", "has_failed")
+_METHODS = ("launch", "freeze", "crash", "drop_failed_writes", "damage", "discard_trace", "suspend_trace", "has_failed")
 _WAIT_SECONDS = 30.0
 
 
@@ -165,6 +165,10 @@ class Interceptor:
     def discard_trace(self) -> None:
         if self._log:
             self._log.clear()
+
+    def suspend_trace(self) -> None:
+        if self._log:
+            self._log.suspend()
 
 
 def _name_of(path: str) -> str:

@@ -22,6 +22,7 @@ from rashomon.harness.clusters.disks.survey import Loss, LostFile, ReplicaSurvey
 from rashomon.harness.clusters.interception import launcher, project
 from rashomon.harness.clusters.interception.interceptor import SOCKET
 from rashomon.harness.clusters.interception.project import Definition
+from rashomon.harness.clusters.power import ReplicaLog
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.systems.interception import Interception
 
@@ -93,7 +94,7 @@ class Interceptors:
 
     def sync_files(self, name: str) -> None:
         if name in self._connections and Interception.SYNCS in self._needs[name]:
-            self.request("sync", replica=name)
+            ReplicaLog(self, name).sync("")
 
     @contextmanager
     def running_script(self, name: str) -> Iterator[None]:
@@ -210,6 +211,9 @@ class _VolumeFiles:
 
     def discard_trace(self) -> None:
         self._request("discard_trace")
+
+    def suspend_trace(self) -> None:
+        self._request("suspend_trace")
 
 
 def _loss_in(response: Mapping[str, Any]) -> Loss:
