@@ -132,6 +132,11 @@ class RecordedInjection:
         """Return the files in which a replica has lost writes with `O_DIRECT`."""
         return [file for file, row in self._file_rows(replica) if "is_direct" in row]
 
+    def emptied_replacements(self, replica: str) -> list[str]:
+        """Return the files that had replaced another by a rename, and have lost all their unsynced data, except logs."""
+        files = [file for file, row in self._file_rows(replica) if "is_replacement" in row and "left" not in row]
+        return [file for file in files if file not in self.message_logs(replica)]
+
     def undone_entries(self, replica: str) -> dict[str, str]:
         """Return the files that lost only a change of their directory entry, with a phrase such as `delete of data/log`."""
         rows = self._file_rows(replica)

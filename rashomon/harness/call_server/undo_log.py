@@ -65,7 +65,7 @@ class _Entry:
     """Whether a call other than an ordinary write has changed the file since its last sync."""
     changed_at: float = 0.0
     size_at_replacement: int = 0
-    """The size with which the file was last renamed over another file."""
+    """The size with which the file was renamed over another file since its last sync."""
     path_at_stop: str = ""
     """The path by which the replica's previous processes knew the file, until the next processes begin."""
     untold: set[tuple[int, int]] = field(default_factory=set)
@@ -333,6 +333,7 @@ class UndoLog:
             self._flush_direct_writes()
             if entry:
                 entry.has_new_blocks = False
+                entry.size_at_replacement = 0
                 entry.sync_times.append(self._last_call_at)
                 # Linux would have failed the sync of an untold descriptor. It succeeds here, so the program may rely on it.
                 is_untold = entry.untold and (process_id(call.tid), files.descriptor_of(call)) in entry.untold

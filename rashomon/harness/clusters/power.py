@@ -12,6 +12,8 @@ Differences from a real power loss:
 - Only an append can be partly written. A file with an unsynced overwrite, also of preallocated space, returns to its last sync.
   `zeros` can occur on ext4, `torn` on ext4 and XFS, and `hole` also on btrfs, with their default mount options.
 - Unsynced data is lost whatever its age, whereas Linux writes most data back after about 30 seconds.
+- A file that has replaced another by a rename loses its unsynced data, as on XFS. ext4 stores that data first, and a finding
+  says so. Following ext4 would pass a store that loses everything on XFS.
 - A write with `O_DIRECT` waits in the disk's cache until the replica syncs any file. `sync_file_range` makes nothing durable.
 - A file counts as synced when another program changes it, or when its timestamp is set forward. All files do so when a replica
   starts before the workload, restarts after a failed sync, or has a file damaged.
@@ -207,9 +209,11 @@ def _roll_back_all(files: Mapping[str, LoggedFile], partial: PartialWrites, only
                     left = None
                 else:
                     count, left = _roll_back(shown, file, durable.fileno(), target, partial)
-            if count or Path(file.path).stat().st_size != status.st_size:
+            size = Path(file.path).stat().st_size
+            if count or size != status.st_size:
                 modified_at = time.time() if file.is_mapped else status.st_mtime  # a store need not update that
-                lost_files.append(LostFile(shown, count, modified_at, left, file.is_direct))
+                is_replacement = (left.start if left else size) < file.size_at_replacement
+                lost_files.append(LostFile(shown, count, modified_at, left, file.is_direct, None, is_replacement))
     return Loss(sum(file.lost_bytes for file in lost_files), kept, lost_files)
 
 
@@ -240,7 +244,7 @@ def _roll_back(
     size, written_size = os.fstat(durable).st_size, os.fstat(target).st_size
     has_overwrites = file.is_mapped or changes.is_resized or any(start < size for start, _ in changes.written)
     if not (has_overwrites or changes.failed) and (left := partial.choose(name, size, written_size)):
-        return leave_part(target, left), left._replace(is_replacement=left.start < file.size_at_replacement)
+        return leave_part(target, left), left
     lost = ByteRanges([*changes.written, *changes.failed])
     if not changes.is_resized:  # concurrent appends are recorded at the same offset
         lost.add(size, written_size)

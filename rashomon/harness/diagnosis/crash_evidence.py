@@ -63,7 +63,12 @@ def _with_evidence(
         kept = [keep(*restart) for restart in restarts if archive.get(*restart)]
         if kept:
             kinds.add(kind)
-        states = [*outages.describe_partial_files(), *outages.describe_direct_writes(), *outages.describe_entries()]
+        states = [
+            *outages.describe_partial_files(),
+            *outages.describe_direct_writes(),
+            *outages.describe_replacements(),
+            *outages.describe_entries(),
+        ]
         return replace(finding, crash=CrashEvidence(states, kept)) if states or kept else finding
 
     return [
@@ -120,11 +125,27 @@ class _Outages:
         ]
         return sentences[:1]
 
-    def describe_entries(self) -> list[str]:
-        """Name the directory entries that the first power loss between those operations undid, or else the last before."""
+    def _nearest_power_loss(self) -> list[RecordedInjection]:
+        """Return the first power loss between those operations, or else the last before, if there is any."""
         losses = [fault for fault in self._behind if fault.is_power_loss]
+        return [fault for fault in losses if fault.began >= self._since][:1] or losses[-1:]
+
+    def describe_replacements(self) -> list[str]:
+        """Say if the nearest power loss discarded data that ext4 would have stored before a rename."""
+        sentences = [
+            f"{fault.title} discarded the data with which {replica}'s {list_first(names, _MAX_ENTRIES)} had replaced another "
+            "file by a rename, without a sync. XFS can lose such data. ext4 keeps it, or else the replaced file, unless it "
+            "is mounted with `noauto_da_alloc`."
+            for fault in self._nearest_power_loss()
+            for replica in self._replicas(fault)
+            if (names := fault.emptied_replacements(replica))
+        ]
+        return sentences[:1]
+
+    def describe_entries(self) -> list[str]:
+        """Name the directory entries that the nearest power loss undid."""
         sentences = []
-        for fault in [fault for fault in losses if fault.began >= self._since][:1] or losses[-1:]:
+        for fault in self._nearest_power_loss():
             for replica in self._replicas(fault):
                 entries = list(fault.undone_entries(replica).values())
                 if entries := [entry for entry in entries if any(key in entry for key in self._keys)] or entries:

@@ -83,7 +83,22 @@ def test_an_append_whose_sync_failed_is_lost_completely(tmp_path):
 )
 def test_data_that_a_rename_has_put_in_place_of_another_file_is_marked(replica, program, is_replacement):
     (file,) = replica.run(program, partial=PartialWrites("torn")).files
-    assert file.partial.is_replacement is is_replacement
+    assert file.is_replacement is is_replacement
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("program", "is_replacement"),
+    [
+        ("write(new('t'), b'abc'); rename('t', 'old')", True),
+        ("write(new('t'), b'abc'); rename('t', 'other')", False),
+        ("synced('t', b'abc'); rename('t', 'old'); write(new('old'), b'xxxx')", False),
+        ("write(f := new('t'), b'abc'); rename('t', 'old'); ftruncate(f, 0); fsync(f); write(f, b'x')", False),
+    ],
+)
+def test_a_replacement_that_has_lost_all_its_data_is_marked(replica, program, is_replacement):
+    (file,) = replica.run(program, "fsync(open('.', 0))").files
+    assert file.is_replacement is is_replacement
 
 
 def test_the_state_follows_from_the_seed_and_the_name():

@@ -112,6 +112,14 @@ def test_a_torn_file_that_has_replaced_another_is_not_blamed_on_ext4(replica):
     assert "was seen on" not in state
 
 
+@pytest.mark.parametrize("finding", [loss(5, 15), CRASH])
+def test_an_emptied_file_that_has_replaced_another_needs_xfs(replica, finding):
+    replica.kill(b"", lost_bytes=9, is_replacement=True)
+    replica.faults[-1].description = "n1, power fails"
+    (state,) = replica.evidence(finding).states
+    assert "n1's log" in state and "XFS can lose" in state and "ext4 keeps" in state
+
+
 @pytest.mark.parametrize("finding", [loss(1, 2), replace(CRASH, replica_exit=ReplicaExit("n2", ""))])
 def test_a_finding_that_follows_no_kill_keeps_nothing(replica, finding):
     replica.kill(b"a", left="zeros", start=1, end=2)

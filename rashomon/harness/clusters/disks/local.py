@@ -245,8 +245,8 @@ class LocalDisks:
                 row["entry"] = redact(file.undone.describe(file.name))
             if part := file.partial:
                 row.update(left=part.state, start=part.start, end=part.end)
-                if part.is_replacement:
-                    row["is_replacement"] = True
+            if file.is_replacement:
+                row["is_replacement"] = True
             rows.append(row)
         return rows
 

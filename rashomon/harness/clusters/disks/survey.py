@@ -98,6 +98,8 @@ class LostFile(NamedTuple):
     """Whether it lost direct writes, which only a disk with a volatile cache does."""
     undone: UndoneEntry | None = None
     """The latest change of its directory entry, if that was undone."""
+    is_replacement: bool = False
+    """Whether it lost data with which it had replaced another file by a rename. ext4 stores such data first."""
 
 
 @dataclass(frozen=True)
