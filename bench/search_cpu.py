@@ -34,7 +34,7 @@ CLIENTS = "clients"
 FORWARDER = "packet forwarder"
 PATTERN_BY_PROGRAM = {
     MAIN: r"-m rashomon (explore|run)",
-    "worker processes": r"explore\.worker_processes",
+    "worker processes": r"search\.worker_processes",
     "strace": r"^strace ",
     INSIDE: r'\binside\b.* \{"network"',
     CLIENTS: r"executables/clients\.py",
