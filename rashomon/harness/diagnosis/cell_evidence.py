@@ -30,10 +30,8 @@ _PLURAL_BY_KIND = {
 }
 _RESTARTS = (CRASH, POWER_LOSS, RESTART)
 _OUTAGES = (NETWORK, PAUSE, CRASH, POWER_LOSS)
-_NO_FAILOVER = (
-    "no failover was tested, because no replica took over from the leader. If an operator has to promote a standby, add "
-    "that command to the description as `promote`"
-)
+_NO_FAILOVER = "no failover was tested, because no replica took over from the leader"
+_PROMOTE_ADVICE = "If an operator has to promote a standby, add that command to the description as `promote`"
 _COUNT_BY_GUARANTEE = {
     WRITES_KEPT: (counts.LASTING_WRITES, "write"),
     DELETES_KEPT: (counts.LASTING_DELETES, "delete"),
@@ -99,10 +97,13 @@ def count_passed(guarantee: str, kind: str, met: Counts) -> str:
     return counted(met[counts.FAULTS], "fault")
 
 
-def gaps_of(guarantee: str, kind: str, met: Counts, has_leader: bool) -> list[str]:
-    """Return a sentence for each situation in which a common bug shows, and that the runs of a cell have lacked."""
+def gaps_of(guarantee: str, kind: str, met: Counts, has_leader: bool, can_fail_over: bool = False) -> list[str]:
+    """Return a sentence for each situation in which a common bug shows, and that the runs of a cell have lacked.
+
+    `can_fail_over` says that a replica has taken over at some other time.
+    """
     zeros = (zero for zero in ZEROS if has_leader or zero is not SPARED_LEADER)
     phrases = [zero.phrase for zero in zeros if zero.limits(guarantee, kind, met)]
     if guarantee in KEPT and kind in _OUTAGES and met[counts.LEADER_HITS] and met.is_zero(counts.TAKEOVERS):
-        phrases.append(_NO_FAILOVER)
+        phrases.append(_NO_FAILOVER if can_fail_over else f"{_NO_FAILOVER}. {_PROMOTE_ADVICE}")
     return [f"{capitalize(phrase)}." for phrase in phrases]

@@ -27,7 +27,7 @@ from rashomon.checking.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.checking.checkers.result import Verdict
-from rashomon.checking.history.counts import Counts
+from rashomon.checking.history.counts import TAKEOVERS, Counts
 from rashomon.common.text import join_names
 from rashomon.faults.targets import LEADER
 from rashomon.harness.diagnosis.acceptance.entries import add_up, count_accepted
@@ -149,6 +149,8 @@ class TableBuilder:
     """The guarantees of which later runs have required only the part that held without a fault."""
     accepted: dict[tuple[str, ...], tuple[AcceptedDamage, str]] = field(default_factory=dict)
     """By entry, guarantee and kinds of fault, the total that was accepted, and the run with the worst of it."""
+    can_fail_over: bool = False
+    """Whether a replica has taken over from the leader, in a run or in a measurement."""
     _valid: ValidRuns = field(default_factory=ValidRuns)
     _guarantees: set[str] = field(default_factory=set)
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
@@ -180,6 +182,7 @@ class TableBuilder:
         for test in tests:
             cell = (test.guarantee, test.faults)
             self.columns.add(test.faults)
+            self.can_fail_over |= isinstance(test, GuaranteeTest) and bool(test.met and test.met[TAKEOVERS])
             if isinstance(test, GuaranteeTest) and test.outcome in ("held", "measured"):
                 if verdict not in ("valid", "violation"):
                     continue
@@ -305,7 +308,7 @@ class TableBuilder:
         cells = [(row.guarantee, cell) for row in rows for cell in row.cells]
         kinds_by_remark: dict[str, dict[str, list[str]]] = {}
         for guarantee, cell in sorted(cells, key=lambda item: (not item[1].is_empty, item[1].state != "unknown")):
-            gaps = gaps_of(guarantee, cell.faults, cell.met, self._has_leader) if cell.met else []
+            gaps = gaps_of(guarantee, cell.faults, cell.met, self._has_leader, self.can_fail_over) if cell.met else []
             for remark in filter(None, [cell.reason, *gaps]):
                 kinds_by_remark.setdefault(remark, {}).setdefault(guarantee, []).append(cell.faults)
         return tuple(f"{self._name(kinds, len(rows))}: {remark}" for remark, kinds in kinds_by_remark.items())

@@ -17,7 +17,9 @@ from rashomon.search.real.state import Learned, SearchState
 def table_of_search(state: SearchState, subject: int, system: str) -> ConsistencyTable | None:
     """Return the table of one system, or None if none of its runs has a workload that the table describes."""
     builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())), state.excluded_kinds.get(subject, {}))
-    allowances = state.learned.get(subject, Learned()).allowances
+    learned = state.learned.get(subject, Learned())
+    builder.can_fail_over = bool(learned.failover_seconds)
+    allowances = learned.allowances
     builder.weakened = _weakened_guarantees(allowances)
     for run in (run for run in state.runs if run.subject == subject):
         builder.add_tests(run.verdict, run.guarantees, PurePath(run.folder).name if run.count == 1 else "", run.count)

@@ -258,3 +258,10 @@ def test_a_leader_that_nobody_took_over_from_leads_to_the_key_that_promotes():
     (sentence,) = table_of(outage(1, 0)).advice
     assert "No failover was tested" in sentence and "`promote`" in sentence
     assert table_of(outage(1, 0), outage(1, 1)).advice == table_of(outage(0, 0)).advice == ()
+
+
+def test_a_failover_under_another_fault_rules_out_the_key_that_promotes():
+    crash = held("crash", {counts.LEADER_HITS: 1, counts.TAKEOVERS: 0})
+    pause = held("pause", {counts.LEADER_HITS: 1, counts.TAKEOVERS: 1})
+    (sentence,) = table_of(crash, pause).advice
+    assert "No failover was tested" in sentence and "`promote`" not in sentence
