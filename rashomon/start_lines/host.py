@@ -80,7 +80,7 @@ class LineProcesses(Processes):
         else:
             self._started.add(place.replica)
             return programs
-        return replace(programs, commands=system.programs_in_place_of(place.replica, line, place.folder).commands)
+        return system.programs_in_place_of(place.replica, line, place.folder)
 
     def neighbors(self, replicas: Collection[str]) -> Neighbors:
         return Neighbors(self.children, replicas, self._disks.sync_local_files)

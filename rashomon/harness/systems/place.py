@@ -95,6 +95,8 @@ class Programs:
     """The file descriptors that the programs inherit."""
     installs_filter: bool = False
     """Whether the programs need a seccomp listener, so that they cannot run under that of the call server."""
+    own_lines: str = ""
+    """For the start line of a replica, the user's lines that have the same effect as `commands` without Rashomon."""
 
 
 class ProgramEnded(ClusterError):

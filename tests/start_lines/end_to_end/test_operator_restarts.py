@@ -80,6 +80,18 @@ def test_a_power_loss_keeps_what_a_later_step_has_synced(tmp_path: Path, step: s
     assert ("has: text" in next(tmp_path.rglob("logs/n1.log")).read_text()) == is_kept
 
 
+@pytest.mark.parametrize("ending", ["", " &"])
+def test_the_script_of_a_finding_has_the_users_own_lines(tmp_path: Path, ending: str) -> None:
+    shaping = ["export PORT=8001", "mkdir -p work; cd work", 'serve() { ../store "$@"; }']
+    path = describe_operated_store(tmp_path, "rm -rf work", shaping[0], "echo hello", *shaping[1:], "8001 one")
+    keys = yaml.safe_load(path.read_text())
+    keys["start"][-1]["run"] = line = f"serve $PORT one --lock{ending}"
+    path.write_text(yaml.safe_dump(keys))
+    findings = [finding for check in run_with_kill(path)["checks"] for finding in check["findings"]]
+    (command,) = {kept["command"] for finding in findings if finding.get("crash") for kept in finding["crash"]["kept"]}
+    assert command.splitlines() == [*shaping, line]
+
+
 def test_a_slow_restart_with_another_command_and_a_step_is_healed(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --bootstrap --sealed", after_each_start="./unseal $PORT")
     keys = yaml.safe_load(path.read_text())

@@ -172,13 +172,13 @@ def _write_masked(file: _CopiedFile, path: Path) -> bool:
 
 def _start_command(programs: Programs) -> str:
     """Return a shell script that starts the replica. A start line gets no variables, which may be those of `env_file`."""
+    if programs.project:
+        return programs.own_lines.strip()
     scripts = [command[-1].strip() for command in programs.commands.values()]
     if len(scripts) > 1:
         scripts = [*(f"(\n{script}\n) &" for script in scripts), "wait"]
-    if programs.project is None:
-        assignments = (f"{name}={_shell_value(name, value)}" for name, value in programs.environment.items())
-        scripts.insert(0, f"export {' '.join(assignments)}")
-    return "\n".join(scripts)
+    assignments = (f"{name}={_shell_value(name, value)}" for name, value in programs.environment.items())
+    return "\n".join([f"export {' '.join(assignments)}", *scripts])
 
 
 def _shell_value(name: str, value: str) -> str:

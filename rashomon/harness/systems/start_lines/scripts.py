@@ -22,6 +22,10 @@ SHELL_DIRECTORY = "shell"
 """The subdirectory of a cluster with the scripts and the saved states of its lines."""
 _FINISH = '{ __rashomon_finish "$?" "$_" "$@"; } 2>/dev/null'
 _FINAL_AMPERSAND = re.compile(r"(?<!&)&[ \t]*$", re.MULTILINE)
+_END_WHEN_LISTENING = "__rashomon_end_when_listening"
+_SHELL_SETTING = re.compile(r"^(?:declare -\S+ |unset -v |alias |(?=\S+ \(\) $))(?!__rashomon|wait |OLDPWD).*", re.MULTILINE)
+"""Matches the first line of each variable, alias and function of the user in a saved state."""
+_DIRECTORY = re.compile(r"^cd -- (.*) \|\| exit$", re.MULTILINE)
 RUN_FILE = 'eval "$(<"$0")"'
 """Runs the script at `$0`. A command line has a limited length, and a line's `pkill -f` would match its own text there."""
 
@@ -50,6 +54,21 @@ class LineScript:
         """Return the state of the shell with which the line begins."""
         earlier = (LineScript(self.cluster, index) for index in reversed(range(self.index)))
         return next((script.path.with_suffix(".state") for script in earlier if script.has_ended), None)
+
+    def lines_behind_state(self, project: Path) -> list[int]:
+        """Return the indexes of the earlier lines that have changed a variable, an alias, a function or the directory."""
+        indexes = []
+        before = {f"cd {project}"}
+        for script in (LineScript(self.cluster, index) for index in range(self.index)):
+            if script.has_ended and (after := script._shell_settings()) != before:
+                indexes.append(script.index)
+                before = after
+        return indexes
+
+    def _shell_settings(self) -> set[str]:
+        state = self.path.with_suffix(".state").read_text("utf-8", "replace")
+        directories = (quoted.replace("\\", "") for quoted in _DIRECTORY.findall(state)[:1])
+        return {*_SHELL_SETTING.findall(state), *(f"cd {directory}" for directory in directories)}
 
     def exit_code(self) -> int | None:
         """Return the exit code of a line that a `HeldReplica` has run, or None if the line is still running."""
@@ -87,7 +106,12 @@ class LineScript:
 
 def without_later_commands(text: str, ports: Sequence[int]) -> str:
     """Return a line that ends once its server listens. What follows, such as `FLUSHALL`, belongs to the set-up."""
-    return f"__rashomon_end_when_listening {' '.join(map(str, ports))}\n{text}"
+    return f"{_END_WHEN_LISTENING} {' '.join(map(str, ports))}\n{text}"
+
+
+def with_later_commands(text: str) -> str:
+    """Undo `without_later_commands`, whose function exists only in Rashomon's shell."""
+    return text.partition("\n")[2] if text.startswith(_END_WHEN_LISTENING) else text
 
 
 def line_programs(command: list[str], project: Path, changes: Path, variables: Environment) -> Programs:

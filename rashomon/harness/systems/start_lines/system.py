@@ -20,7 +20,7 @@ from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines
-from rashomon.harness.systems.start_lines.scripts import LineScript, line_programs
+from rashomon.harness.systems.start_lines.scripts import LineScript, line_programs, with_later_commands
 from rashomon.harness.systems.traits import SystemTraits
 
 _NOT_FOUND = 127
@@ -79,8 +79,14 @@ class StartLinesSystem(ExternalSystem):
     def programs_in_place_of(self, replica: str, text: str, changes: Path) -> Programs:
         """Return how to run a script in the shell with which a replica's line has begun."""
         index = latest_start_of(self.description.start, replica)
-        command = LineScript(changes.parent, index).command(text, self.description.start[index].is_background)
-        return replace(self.programs_of(command, changes), has_open_input=self.description.open_input)
+        script = LineScript(changes.parent, index)
+        command = script.command(text, self.description.start[index].is_background)
+        earlier = [self.description.start[number].run for number in script.lines_behind_state(self.project)]
+        return replace(
+            self.programs_of(command, changes),
+            has_open_input=self.description.open_input,
+            own_lines="\n".join([*earlier, with_later_commands(text)]),
+        )
 
     def programs_after_start(self, place: Place, command: str = "", primary: str = "") -> Programs:
         """Return how to run `after_each_start` or another command for a replica, as if it were the last step."""
