@@ -32,7 +32,7 @@ from rashomon.search.real.choice import RunChoice
 from rashomon.search.real.plan import Plan
 from rashomon.search.real.playbook import PATTERNS
 from rashomon.search.real.preliminary import PreliminaryCluster
-from rashomon.search.real.programs import digest_program, is_skipped
+from rashomon.search.real.programs import digest_program, is_skipped, project_of
 from rashomon.search.real.state import LoadedFiles
 from rashomon.search.real.subject import Subject
 from rashomon.search.saved_searches import digest_file
@@ -86,7 +86,7 @@ def observe_files(
 
 def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFiles:
     """Return the digests of the files that count. `here` is the directory of the description."""
-    project = next((parent for parent in (here, *here.parents) if os.access(parent / ".git", os.F_OK)), here)
+    project = project_of(here)
     executed, read, inspected = (
         set(filter(os.path.isfile, _real_paths(paths, here))) for paths in (used.executed, used.read, used.inspected)
     )

@@ -96,14 +96,23 @@ def _of_service(service: ComposeService, results: Path) -> Digests:
 
 def code_files(directory: Path, results: Path) -> Iterator[Path]:
     """Yield the files of code below a directory, in a fixed order."""
-    return filter(is_code, islice(_files_in(directory, results.resolve()), _MAX_FILES))
+    return filter(is_code, files_in(directory, results))
 
 
-def _files_in(directory: Path, results: Path) -> Iterator[Path]:
+def files_in(directory: Path, results: Path) -> Iterator[Path]:
     """Yield the files below a directory in a fixed order, without results, installed packages and hidden directories."""
+    return islice(_walk(directory, results.resolve()), _MAX_FILES)
+
+
+def _walk(directory: Path, results: Path) -> Iterator[Path]:
     for parent, directories, names in os.walk(directory):
         yield from (Path(parent, name) for name in sorted(names))
         directories[:] = sorted(name for name in directories if not is_skipped(Path(parent, name), results))
+
+
+def project_of(here: Path) -> Path:
+    """Return the root of the Git checkout that contains a directory, or else that directory."""
+    return next((parent for parent in (here, *here.parents) if os.access(parent / ".git", os.F_OK)), here)
 
 
 def is_skipped(directory: Path, results: Path) -> bool:

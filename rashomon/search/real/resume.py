@@ -72,6 +72,7 @@ from rashomon.search.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.search.real.programs import digest_programs
 from rashomon.search.real.saved_runs import find_run
 from rashomon.search.real.search import Search
+from rashomon.search.real.service_inputs import digest_service_inputs
 from rashomon.search.real.sightings import DamageSighting
 from rashomon.search.real.state import EarlierFinding, RealFinding, Run, SearchFinding, SearchState, Version
 from rashomon.search.real.subject import Subject, named, why_impossible
@@ -196,7 +197,8 @@ def _portable_system(subject: Subject) -> tuple[str, dict[str, Any]]:
 def start_search(subjects: Sequence[Subject], seed: int, results: Path) -> Resumption:
     """Return a new search that ignores all earlier ones."""
     state = new_state(subjects, seed)
-    state.programs = digest_programs((subject.cases[0] for subject in subjects), results)
+    cases = [subject.cases[0] for subject in subjects]
+    state.programs = digest_programs(cases, results) | digest_service_inputs(cases, results)
     return Resumption(state)
 
 

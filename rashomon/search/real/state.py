@@ -457,7 +457,7 @@ class SearchState(BaseModel):
     digests: dict[str, str] = {}
     """The hashes that `fingerprint` combines, by file name. Earlier versions did not store them."""
     programs: dict[str, str] = {}
-    """The digests of the programs and images that the descriptions declare. Earlier versions did not store them."""
+    """The digests of the declared programs, images and service configurations. Earlier versions did not store them."""
     loaded_files: dict[int, LoadedFiles] = {}
     """By the index of the system. Earlier versions did not store them."""
     seed: int
