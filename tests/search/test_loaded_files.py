@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from rashomon.harness.clusters.used_files import FileUseTracer
-from rashomon.search.real.loaded_files import changed_files, select_loaded_files
+from rashomon.search.real.loaded_files import changed_files, select_loaded_files, select_project_files
 from rashomon.search.real.programs import digest_programs
 from rashomon.search.real.resume import find_resumption
 from tests.support.ordinary_user import as_ordinary_user
@@ -141,6 +141,40 @@ def test_a_search_notices_a_module_that_only_a_request_or_a_restart_loads(tmp_pa
     assert notes_after_changing("unused.py", "store.log", "started") == []
     (note,) = notes_after_changing("recovery.py", "storage.py")
     assert note.endswith(": recovery.py and storage.py have changed")
+
+
+def test_all_code_and_configuration_of_the_project_counts_if_nothing_was_observed(tmp_path):
+    for name in TEXT_BY_FILE:
+        (tmp_path / "project" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "project" / name).touch()
+    here = tmp_path / "project/lib"
+    loaded = select_project_files(here, tmp_path / "project/results")
+    assert changed_files(loaded, here) == []
+    for name in TEXT_BY_FILE:
+        (tmp_path / "project" / name).write_text("second")
+    noticed = ["src/log.py", "src/main.py", "src/unused.py", "state.json", "store.conf"]
+    assert sorted(changed_files(loaded, here)) == [f"../{name}" for name in noticed]
+
+
+@pytest.mark.long
+def test_a_search_without_strace_notices_an_edit_of_a_start_lines_program(tmp_path, monkeypatch):
+    require_networks()
+    monkeypatch.chdir(tmp_path)
+    Path(".bin").mkdir()
+    Path(".bin/strace").symlink_to("/bin/false")
+    monkeypatch.setenv("PATH", str(tmp_path / ".bin"), prepend=os.pathsep)
+    Path("server.py").write_text(SERVER)
+    for name in ("recovery.py", "storage.py"):
+        Path(name).touch()
+    start = {"start": [{"run": f"{sys.executable} -S server.py", "ports": [8000]}]}
+    Path("store.yaml").write_text(yaml.safe_dump({**start, "http": {"port": 8000, "operations": OPERATIONS}}))
+    Path("plan.yaml").write_text("{systems: store.yaml, replicas: 1, duration_seconds: 2, recovery_seconds: 2}")
+    command = [Path(sys.executable).with_name("rashomon"), "explore", "plan.yaml", "--runs", "1", "--json"]
+    assert json.loads(subprocess.run(command, capture_output=True, text=True, check=False).stdout)["error"] is None
+    assert find_resumption(subjects_of(Path("plan.yaml")), Path("results")).notes == []
+    Path("storage.py").write_text("# second")
+    (note,) = find_resumption(subjects_of(Path("plan.yaml")), Path("results")).notes
+    assert note.endswith(": storage.py has changed")
 
 
 def test_a_change_of_the_variables_of_start_lines_is_noticed(tmp_path, monkeypatch):

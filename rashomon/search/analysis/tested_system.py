@@ -262,7 +262,8 @@ def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedF
         return []
     data = [yaml.safe_load(path.read_text("utf-8")), subject.system_options]
     loaded = search.state.loaded_files.get(number)
-    read = [name for name in loaded.digests if name.startswith("./") and name != f"./{path.name}"] if loaded else []
+    observed = loaded.digests if loaded and loaded.is_observed else {}
+    read = [name for name in observed if name.startswith("./") and name != f"./{path.name}"]
     files = read_named_files(data, path.parent, system.description.env_file, read, secrets)
     accepted = {os.path.normpath(entry.finding) for entry in system.description.accept if entry.finding}
     files = [file._replace(text="", why_withheld=_IS_FINDING) if file.name in accepted else file for file in files]

@@ -7,6 +7,8 @@ A short run without a verdict has the workload, the maintenance tasks and a rest
 
 A file that any replica writes is data or a log, and so are its neighbors in a subdirectory, unless they are code. One or two
 written files, such as a PID file and a log, make data only of the neighbors with the same suffix.
+
+If the replicas cannot be watched, as without `strace`, all code and configuration of the project counts.
 """
 
 from __future__ import annotations
@@ -32,10 +34,11 @@ from rashomon.search.real.choice import RunChoice
 from rashomon.search.real.plan import Plan
 from rashomon.search.real.playbook import PATTERNS
 from rashomon.search.real.preliminary import PreliminaryCluster
-from rashomon.search.real.programs import digest_program, is_skipped, project_of
+from rashomon.search.real.programs import digest_program, files_in, is_skipped, project_of
 from rashomon.search.real.state import LoadedFiles
 from rashomon.search.real.subject import Subject
 from rashomon.search.saved_searches import digest_file
+from rashomon.secrets.set_up import CONFIGURATION
 
 OBSERVED_SECONDS = 2
 _RECOVERY_SECONDS = 2
@@ -106,7 +109,7 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
 
     def name_of(path: Path) -> str:
         if path.is_relative_to(project):
-            return os.path.join(os.curdir, os.path.relpath(path, here))  # noqa: PTH118 (a path would drop the dot)
+            return _relative_name(path, here)
         return path.name if shutil.which(path.name) == str(path) else str(path)
 
     loaded = {*executed, *(path for path in read if _has_program_header(path) or is_input(path))}
@@ -116,6 +119,18 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
         digests={name_of(path): digest_file(path)[:_DIGEST_LENGTH] for path in paths[:_MAX_FILES]},
         written=sorted(os.path.relpath(path, here) for path in written if path.is_relative_to(project)),
     )
+
+
+def select_project_files(here: Path, results: Path) -> LoadedFiles:
+    """Return the digests of the files that count if the replicas cannot be watched. Those next to the description come first."""
+    paths = dict.fromkeys([*files_in(here, results), *files_in(project_of(here), results)])
+    own = [path for path in paths if is_code(path) or (CONFIGURATION.fullmatch(path.suffix) and path.is_file())]
+    digests = {_relative_name(path, here): digest_file(path)[:_DIGEST_LENGTH] for path in own[:_MAX_FILES]}
+    return LoadedFiles(digests=digests, is_observed=False)
+
+
+def _relative_name(path: Path, here: Path) -> str:
+    return os.path.join(os.curdir, os.path.relpath(path, here))  # noqa: PTH118 (a path would drop the dot)
 
 
 def _real_paths(paths: set[Path], here: Path) -> Iterator[Path]:

@@ -83,7 +83,8 @@ class RemoteMachines:
             return
         subject = self._search.subjects[trial.subject]
         loaded = self._search.state.loaded_files.get(trial.subject)
-        if loaded is None and directory_to_observe(subject) and not caller.interrupt.is_set():
+        is_known = loaded is not None and loaded.is_observed
+        if not is_known and directory_to_observe(subject) and not caller.interrupt.is_set():
             raise BadInput(
                 f"{subject.name} cannot run on other machines, because the files of its replicas are unknown "
                 f"({why_no_tracing() or 'the watched run failed'}): try it without --executor"

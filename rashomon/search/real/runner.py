@@ -49,6 +49,7 @@ from rashomon.search.real.loaded_files import (
     directory_to_observe,
     observe_files,
     select_loaded_files,
+    select_project_files,
 )
 from rashomon.search.real.machines import ClusterMachines, LocalMachine, RemoteMachines
 from rashomon.search.real.outcomes import (
@@ -207,22 +208,26 @@ class SearchRunner:
                 self._scene_runs += 1
 
     def _note_loaded_files(self, trial: Trial) -> None:
-        """Store which files the system of a run loads, unless the search knows that. If the watched run fails, the next
-        invocation tries again.
+        """Store which files the system of a run loads, unless the search knows that. If the replicas cannot be watched,
+        the project's files stand in, and the next invocation tries again.
         """
         loaded = self.search.state.loaded_files
         here = directory_to_observe(self.search.subjects[trial.subject])
-        if here is None or trial.subject in loaded or trial.subject in self._watched_subjects:
+        is_known = trial.subject in loaded and loaded[trial.subject].is_observed
+        if here is None or is_known or trial.subject in self._watched_subjects:
             return
         self._watched_subjects.add(trial.subject)
         if problem := why_no_tracing():
-            self.display.remark(f"A change of the programs may go unnoticed: {problem}")
-            return
-        plan = self.search.plans[trial.subject]
-        with self.display.progress(trial, OBSERVED_SECONDS) as progress:
-            used = observe_files(plan, trial.choice, self.preliminary, progress, self.interrupt)
+            self.display.remark(f"A change of programs outside the project will go unnoticed: {problem}")
+            used = None
+        else:
+            plan = self.search.plans[trial.subject]
+            with self.display.progress(trial, OBSERVED_SECONDS) as progress:
+                used = observe_files(plan, trial.choice, self.preliminary, progress, self.interrupt)
         if used:
             loaded[trial.subject] = select_loaded_files(used, here, self.results)
+        else:
+            loaded[trial.subject] = select_project_files(here, self.results)
 
     @property
     def _seconds_left(self) -> float:

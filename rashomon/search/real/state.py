@@ -435,6 +435,8 @@ class LoadedFiles(BaseModel):
     """By path, which is relative to the description within the project. A name without a slash is on the `PATH`."""
     written: list[str] = []
     """The relative paths of the data and the logs in the project."""
+    is_observed: bool = True
+    """False if the replicas could not be watched, so that `digests` has the project's code and configuration instead."""
 
 
 def _parse_finding(saved: object) -> object:
