@@ -32,7 +32,7 @@ import stat
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -110,12 +110,14 @@ class ReplicaLog(NamedTuple):
             survey = FileSurvey({**paths, **paths_by_name}, changed, earlier)
             loss = _roll_back_all(files, partial, only_failed=False)
             lost = {file.name for file in loss.files}
-            uses = {
-                name: _use_of(file, name in lost, name in loss.kept or name in paths) for name, file in files.items()
-            }
+            uses = dict(log.closed)
+            for name, file in files.items():
+                uses[name] = _use_of(file, name in lost, name in loss.kept or name in paths)
             if not any(file.partial for file in loss.files):  # the commit of a new size stores the entries too
-                loss = _with_undone_entries(loss, log, tracked_name, partial.synced_names)
-            return loss, survey.finish(search.tracers, {**log.closed, **uses}, loss, has_all_places=True)
+                synced = {name for name, use in uses.items() if use.syncs} - lost
+                changes = _changes_to_undo(log.entries, tracked_name, lost, synced, partial.synced_names)
+                loss = _with_undone_entries(loss, changes, log.deleted, tracked_name)
+            return loss, survey.finish(search.tracers, uses, loss, has_all_places=True)
 
     @contextmanager
     def _taken(self, paths_by_name: Mapping[str, Path], tracked_name: TrackedName, since: float) -> Iterator[_TakenLog]:
@@ -160,22 +162,42 @@ def _printable(name: str) -> str:
     return os.fsencode(name).decode("utf-8", "replace")
 
 
-def _with_undone_entries(loss: Loss, log: _TakenLog, tracked_name: TrackedName, synced_names: Sequence[str]) -> Loss:
-    """Undo the changes of directory entries, and add each of them to the file that it had named last.
+def _changes_to_undo(
+    entries: Sequence[EntryChange],
+    tracked_name: TrackedName,
+    lost: Collection[str],
+    synced: Collection[str],
+    spared_patterns: Sequence[str],
+) -> list[EntryChange]:
+    """Choose the last commit of the journal, and return the changes after it. Any choice is possible on a real disk.
 
-    The rename of a file that has lost data stays. That is just as possible, and undoing it would hide the missing sync.
+    The rename of a file that has `lost` data stays, because undoing it would hide the missing sync of that file. All earlier
+    changes then stay too. That is avoided after the rename of a `synced` file, where it would hide a missing directory sync:
+
+        write and sync new;  rename new to data;  acknowledge;  write tmp;  rename tmp to statistics
     """
-    damaged = {path for file in loss.files for path in (Path(file.name), *Path(file.name).parents)}
+    damaged = {path for name in lost for path in (Path(name), *Path(name).parents)}
     changes: list[EntryChange] = []
-    for change in log.entries:
+    has_synced_rename = False
+    for change in entries:
         names = list(map(tracked_name, change.paths))
-        is_spared = any(name is None or _is_spared(name, synced_names) for name in names)
-        if is_spared or (change.kind == "rename" and Path(names[-1] or "") in damaged):
+        is_spared = any(name is None or _is_spared(name, spared_patterns) for name in names)
+        is_rename = change.kind == "rename"
+        if is_spared or (is_rename and Path(names[-1] or "") in damaged and not has_synced_rename):
             changes.clear()
+            has_synced_rename = False
         else:
             changes.append(change)
+            has_synced_rename |= is_rename and names[-1] in synced
+    return changes
+
+
+def _with_undone_entries(
+    loss: Loss, changes: Sequence[EntryChange], deleted: Sequence[LoggedFile], tracked_name: TrackedName
+) -> Loss:
+    """Undo the changes of directory entries, and add each of them to the file that it had named last."""
     returning = {Path(change.removed).stat().st_ino: change.paths[-1] for change in changes if change.removed}
-    for file in log.deleted:
+    for file in deleted:
         if (path := returning.get(Path(file.path).stat().st_ino)) and (name := tracked_name(path)):
             _roll_back_all({name: file}, NO_PARTIAL_WRITES, only_failed=False)
     file_by_name = {file.name: file for file in loss.files}
@@ -183,7 +205,7 @@ def _with_undone_entries(loss: Loss, log: _TakenLog, tracked_name: TrackedName, 
         *source, name = (_printable(tracked_name(path) or "") for path in change.paths)
         lost = file_by_name.setdefault(name, LostFile(name, 0, change.changed_at))
         if lost.undone is None:
-            file_by_name[name] = lost._replace(undone=UndoneEntry(change.kind, *source))
+            file_by_name[name] = lost._replace(undone=UndoneEntry(change.kind, *source), is_replacement=False)
     return replace(loss, files=list(file_by_name.values()))
 
 

@@ -303,6 +303,7 @@ CHURNS = {
     "written scratch files": "write(f := new('d/a'), b'x'); close(f); unlink('d/a')",
     "overlapping scratch files": "close(new(f'd/{n + 1}')); libc.unlink(b'd/%d' % n)",
     "replacements": "close(new('d/a')); rename('d/a', 'd/b')",
+    "unsynced replacements": "write(f := new('d/a'), b'x'); close(f); rename('d/a', 'd/b')",
     "directories": "mkdir(f'd/{n}')",
 }
 
