@@ -105,6 +105,7 @@ def test_the_results_and_the_place_of_the_checkout_do_not_count(tmp_path, monkey
     assert digests() == before
 
 
+@pytest.mark.long
 @pytest.mark.docker(images=False)
 def test_a_changed_configuration_begins_a_new_search():
     subjects = subjects_of(Path("store.yaml"))

@@ -122,7 +122,7 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
 
 
 def select_project_files(here: Path, results: Path) -> LoadedFiles:
-    """Return the digests of the files that count if the replicas cannot be watched. Those next to the description come first."""
+    """Return the digests of the files that count if the replicas cannot be watched. Those below `here` come first."""
     paths = dict.fromkeys([*files_in(here, results), *files_in(project_of(here), results)])
     own = [path for path in paths if is_code(path) or (CONFIGURATION.fullmatch(path.suffix) and path.is_file())]
     digests = {_relative_name(path, here): digest_file(path)[:_DIGEST_LENGTH] for path in own[:_MAX_FILES]}

@@ -23,7 +23,9 @@ SHELL_DIRECTORY = "shell"
 _FINISH = '{ __rashomon_finish "$?" "$_" "$@"; } 2>/dev/null'
 _FINAL_AMPERSAND = re.compile(r"(?<!&)&[ \t]*$", re.MULTILINE)
 _END_WHEN_LISTENING = "__rashomon_end_when_listening"
-_SHELL_SETTING = re.compile(r"^(?:declare -\S+ |unset -v |alias |(?=\S+ \(\) $))(?!__rashomon|wait |OLDPWD).*", re.MULTILINE)
+_SHELL_SETTING = re.compile(
+    r"^(?:declare -\S+ |unset -v |alias |(?=\S+ \(\) $))(?!__rashomon|wait |OLDPWD).*", re.MULTILINE
+)
 """Matches the first line of each variable, alias and function of the user in a saved state."""
 _DIRECTORY = re.compile(r"^cd -- (.*) \|\| exit$", re.MULTILINE)
 RUN_FILE = 'eval "$(<"$0")"'
