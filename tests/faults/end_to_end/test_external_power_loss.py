@@ -133,9 +133,8 @@ def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp
 
 @pytest.mark.long
 def test_what_a_clean_shutdown_has_not_synced_is_lost_after_the_restart(tmp_path: Path) -> None:
-    stop = "trap 'echo saved > snapshot; exit' TERM"
-    announce = "while sleep 0.1; do [ ! -s snapshot ] || echo ready to lose; done"
-    script = f'touch snapshot; echo "has $(wc -c < snapshot)"; {stop}; {STORE} & {announce}'
+    announce = "if [ -s snapshot ]; then while sleep 0.1; do echo ready to lose; done & fi"
+    script = f'touch snapshot; echo "has $(wc -c < snapshot)"; {announce}; {STORE} || true; echo saved > snapshot'
     faults = {"both": [{"restart": {"at_seconds": [0], "for_seconds": 0.1}}, ONE_POWER_LOSS]}
     run_until(tmp_path, lambda history: len(completed(history, "heal")) > 1, script, faults=faults)
     assert re.findall(r"has (\d+)", next(tmp_path.rglob("logs/n1.log")).read_text()) == ["0", "6", "0"]
