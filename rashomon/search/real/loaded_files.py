@@ -23,13 +23,15 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from rashomon.common.errors import RashomonError
+from rashomon.common.errors import BadInput, RashomonError
 from rashomon.common.files import is_code
+from rashomon.common.yaml_document import read_document
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
 from rashomon.harness.clusters.used_files import UsedFiles
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.runs.run import run
+from rashomon.harness.systems.compose.configuration import read_text
 from rashomon.search.real.choice import RunChoice
 from rashomon.search.real.plan import Plan
 from rashomon.search.real.playbook import PATTERNS
@@ -124,9 +126,20 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
 def select_project_files(here: Path, results: Path) -> LoadedFiles:
     """Return the digests of the files that count if the replicas cannot be watched. Those below `here` come first."""
     paths = dict.fromkeys([*files_in(here, results), *files_in(project_of(here), results)])
-    own = [path for path in paths if is_code(path) or (CONFIGURATION.fullmatch(path.suffix) and path.is_file())]
+    own = [path for path in paths if is_code(path) or _is_configuration(path)]
     digests = {_relative_name(path, here): digest_file(path)[:_DIGEST_LENGTH] for path in own[:_MAX_FILES]}
     return LoadedFiles(digests=digests, is_observed=False)
+
+
+def _is_configuration(path: Path) -> bool:
+    """Return whether a file may configure the replicas. A campaign or a saved finding does not."""
+    if not (CONFIGURATION.fullmatch(path.suffix) and path.is_file()):
+        return False
+    with suppress(BadInput):
+        if "systems" in read_text(path):  # parsing all files would be slow
+            data = read_document(path).data
+            return not (isinstance(data, dict) and "systems" in data)
+    return True
 
 
 def _relative_name(path: Path, here: Path) -> str:

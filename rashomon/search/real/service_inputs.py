@@ -83,8 +83,9 @@ def _build_inputs(service: ComposeService, context: Path, results: Path) -> Iter
     ignored = PatternMatcher([line.strip() for line in lines if not line.startswith("#")])
     for pattern in _source_patterns(service.dockerfile):
         for name in glob.glob(pattern, root_dir=context, include_hidden=True):  # noqa: PTH207 (the pattern may be `.`)
-            paths = _expand(context / name, results)
-            yield from (path for path in paths if not ignored.matches(str(path.relative_to(context))))
+            for path in _expand(context / name, results):
+                if not ignored.matches(str(path.relative_to(context))):  # type: ignore[arg-type]  # it needs a string
+                    yield path
 
 
 def _source_patterns(dockerfile: str) -> Iterator[str]:
