@@ -449,9 +449,7 @@ class UndoLog:
         Returns why the log cannot be trusted, each `LoggedFile`, the inode number and the `LoggedFile.calls` of each
         closed file, and each `EntryChange`.
         """
-        if (
-            self._is_suspended
-        ):  # it was killed before its programs began, so there are no mounts in which to undo anything
+        if self._is_suspended:  # it was killed before its programs began, so its mounts are unknown
             self.clear()
         logged = [self._describe(entry, since) for entry in self._entries.values()]
         closed = [(inode, entry.count_calls(since)) for (_, inode), entry in self._closed.items()]

@@ -51,13 +51,13 @@ class ServerDisk:
         self._inodes = inodes
         self._tracks_syncs = tracks_syncs
         self._models: dict[int, File] = {}
-        """The files that have changed since the replica started, by their virtual inode."""
+        """The files that have changed since they last all counted as synced, by their virtual inode."""
         self._changed_seconds: dict[File, float] = {}
         self._checked_at: WeakKeyDictionary[DescriptorCopy, int] = WeakKeyDictionary()
         """For each open file, the step at which it was opened or last reported a failed sync. See `File.sync`."""
         self._steps = 0
         self._uses: defaultdict[int, FileUse] = defaultdict(FileUse)
-        """The use of each file on any disk since the replica started, by its virtual inode."""
+        """The use of each file on any disk since then, by its virtual inode."""
         self._changed: set[int] = set()
         """The virtual inodes of the files that have changed since the workload began, also before a restart."""
 
@@ -152,7 +152,6 @@ class ServerDisk:
         return {"directory": str(self._directory)}
 
     def damage(self, damage: FileDamage) -> DamagedFile:
-        self.discard_trace()
         return damage_file(self._directory, damage)
 
     def discard_trace(self) -> None:
@@ -160,6 +159,9 @@ class ServerDisk:
         self._uses.clear()
         self._changed_seconds.clear()
         shutil.rmtree(self._scratch, ignore_errors=True)
+
+    def suspend_trace(self) -> None:
+        """The records need no change, because the next programs see the same virtual inodes."""
 
     def drop_failed_writes(self) -> Loss:
         return self.roll_back(only_failed=True)
