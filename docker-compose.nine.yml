@@ -27,7 +27,7 @@ x-replica: &replica
     - /tmp
   volumes:
     - /data
-    - shared:/shared
+    - rashomon-token:/shared
   cap_drop:
     - ALL
   security_opt:
@@ -53,7 +53,8 @@ x-replica: &replica
     start_period: 60s  # the first response can take long on a busy machine
 
 volumes:
-  shared:
+  # Another project of the same name must not have a volume of this name, because `rashomon down` removes it.
+  rashomon-token:
 
 services:
   toxiproxy:

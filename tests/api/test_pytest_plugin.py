@@ -15,6 +15,7 @@ import pytest
 
 import rashomon.pytest_plugin
 from tests.support import ROOT
+from tests.support.empty_engine import empty_engine
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
 
@@ -235,11 +236,8 @@ with cleanup_guard():
     compose, calls = trial.folder / "docker-compose", trial.folder / "calls"
     compose.write_text(f'#!/bin/sh\necho "[$PYTHONPATH] $*" > {shlex.quote(str(calls))}\n')
     compose.chmod(0o755)
-    environment = {
-        "PATH": str(trial.folder),
-        "TMPDIR": str(trial.state),
-        "DOCKER_HOST": f"unix://{trial.folder}/no.sock",
-    }
-    subprocess.run([sys.executable, "-c", program], cwd=ROOT, env=environment, check=True)
-    wait_for(lambda: not trial.records(), 60)
+    with empty_engine() as address:
+        environment = {"PATH": str(trial.folder), "TMPDIR": str(trial.state), "DOCKER_HOST": address}
+        subprocess.run([sys.executable, "-c", program], cwd=ROOT, env=environment, check=True)
+        wait_for(lambda: not trial.records(), 60)
     assert re.match(r"\[\] --project-name ours .* down ", calls.read_text())

@@ -12,6 +12,7 @@ from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.compose import BuildError, is_failed_build
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.systems.compose.file import ComposeFile
+from tests.support.empty_engine import empty_engine
 
 CONTEXT = "Sending build context to Docker daemon  3.072kB\n\n"
 BASE = f"{CONTEXT}Step 1/2 : FROM base\n ---> 81ff9e9b06e5\n"
@@ -144,7 +145,8 @@ def test_a_failed_build_of_the_builtin_cluster_recommends_make_images(tmp_path, 
     (tmp_path / "errors").write_text(errors)
     script = f"cd {tmp_path}; cat output; cat errors >&2; exit 1"
     monkeypatch.setattr(compose, "compose_command", lambda: ("sh", "-c", script, "sh"))
-    with pytest.raises(ClusterError) as caught:
+    with empty_engine() as address, pytest.raises(ClusterError) as caught:
+        monkeypatch.setenv("DOCKER_HOST", address)
         compose.up("test", ["n1"], {})
     assert str(caught.value) == snapshot(
         "cannot build the image of the replicas: the base image in `FROM 127.0.0.1:1/missing` cannot be pulled "

@@ -66,6 +66,33 @@ def test_the_compose_file_is_found_from_any_working_directory(tmp_path: Path, mo
     assert compose.compose_file(["n1", "n6"]) == ROOT / "docker-compose.nine.yml"
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "services: {db: {image: postgres}}",
+        "services: {n1: {labels: [rashomon.part=n2]}}",
+        "services: {n1: {labels: {rashomon.part: n1}}, db: {image: postgres}}",
+        "{include: [db.yml], services: {n1: {labels: {rashomon.part: n1}}}}",
+        "services: {}",
+        "services: [",
+        "",
+    ],
+)
+@pytest.mark.parametrize("package", ["rashomon", "site-packages/rashomon"])
+def test_the_compose_file_of_another_project_is_never_used(tmp_path, monkeypatch, text, package) -> None:
+    monkeypatch.setattr(compose, "PACKAGE_DIRECTORY", tmp_path / package)
+    monkeypatch.chdir(tmp_path)
+    Path(compose.FILE).write_text(text)
+    with pytest.raises(ClusterError, match="cannot find Rashomon's own"):
+        compose.down(compose.PROJECT)
+
+
+def test_an_installed_package_uses_the_compose_file_of_a_clone(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(compose, "PACKAGE_DIRECTORY", tmp_path / "rashomon")
+    monkeypatch.chdir(ROOT)
+    assert compose.compose_file() == ROOT / compose.FILE
+
+
 def test_the_large_file_differs_only_in_its_replicas() -> None:
     def parts(name: str, count: int) -> str:
         """Return the file with as many replicas as it should have taken out."""

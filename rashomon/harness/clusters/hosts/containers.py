@@ -90,6 +90,7 @@ class Containers(DockerHost):
         self.outlives_run = bool(self._repairs) or any(container.state != "down" for container in containers.values())
         started = StartedParts(project, self.outlives_run, missing, self._parts)
         if not self._repairs:
+            compose.require_own_project(project, self._parts)  # otherwise no command could undo what the record says
             self._record = ClusterRecord.begin("docker", **started.as_facts())
         # A cluster that stays up is healed as a whole, including the replicas that the run does not use.
         wanted = {*self._parts, *containers}
@@ -336,10 +337,10 @@ def remove_containers() -> str:
     with lock_containers():
         with Engine() as engine:
             containers = engine.containers()
-        compose.down(next((container.project for container in containers.values()), compose.PROJECT))
-    return (
-        f"removed {len(containers)} containers, their network and volumes" if containers else "no docker cluster is up"
-    )
+        if not containers:
+            return "no docker cluster is up"
+        compose.down(next(iter(containers.values())).project)
+    return f"removed {len(containers)} containers, their network and volumes"
 
 
 def lock_containers() -> IO[str]:

@@ -1,4 +1,8 @@
-"""Runs `docker compose`, or the older `docker-compose`, on Rashomon's own compose files or on a user's file."""
+"""Runs `docker compose`, or the older `docker-compose`, on Rashomon's own compose files or on a generated file.
+
+Compose addresses containers and volumes by the name of their project, and by the names in the file. A generated file has a
+project with a random name. The built-in cluster has fixed names, so `require_own_project` precedes each of its commands.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +11,18 @@ import re
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import yaml
 
 from rashomon.common.files import PACKAGE_DIRECTORY
+from rashomon.common.text import join_names
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.hosts.docker.context import engine_address
+from rashomon.harness.clusters.hosts.docker.engine import DEFAULT_PROJECT, LABEL, Engine
 from rashomon.harness.systems.compose.command import compose_command as compose_command
 from rashomon.harness.systems.compose.command import compose_error
 from rashomon.harness.systems.death import ANSI_COLOR, last_output_of
@@ -23,7 +30,7 @@ from rashomon.harness.systems.place import Environment
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
-PROJECT = "rashomon"
+PROJECT = DEFAULT_PROJECT
 """The name of the compose project that the harness starts. Containers that are already running may belong to a
 different project.
 """
@@ -58,17 +65,42 @@ _BUILDKIT_ERROR = re.compile(r"^#(\d+) ERROR: ", re.MULTILINE)
 
 def compose_file(services: Sequence[str] = ()) -> Path:
     """Return the path of Rashomon's compose file that defines these services. It is searched in the source tree and the
-    current directory.
+    current directory. Another project's file of the same name is never returned.
     """
     large = {f"n{number}" for number in range(_REPLICAS_IN_FILE + 1, MAX_DOCKER_REPLICAS + 1)}
     name = FILE if large.isdisjoint(services) else LARGE_FILE
     for directory in (PACKAGE_DIRECTORY.resolve().parent, Path.cwd()):
-        if (directory / name).is_file():
+        if _is_own_file(directory / name):
             return directory / name
     raise ClusterError(
-        f"cannot find {name}, which is not part of the installed package: run the command in a clone of the Rashomon "
-        "repository, or use --cluster local"
+        f"cannot find Rashomon's own {name}, which is not part of the installed package: run the command in a clone of "
+        "the Rashomon repository, or use --cluster local"
     )
+
+
+def _is_own_file(path: Path) -> bool:
+    """Return whether a file defines the built-in cluster, and no other service."""
+    with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, yaml.YAMLError):
+        config = yaml.safe_load(path.read_text("utf-8"))
+        are_labelled = [service["labels"][LABEL] == name for name, service in config["services"].items()]
+        return bool(are_labelled) and all(are_labelled) and "include" not in config
+    return False
+
+
+def require_own_project(project: str, services: Sequence[str] = ()) -> Path:
+    """Return the file for a command on these services of the built-in cluster.
+
+    Raises `ClusterError` unless both the file and all containers of the project are Rashomon's.
+    """
+    file = compose_file(services)
+    with Engine() as engine:
+        foreign = engine.foreign_services(project)
+    if foreign:
+        raise ClusterError(
+            f"the Compose project {project} has containers that are not Rashomon's ({join_names(foreign)}), so it was "
+            "left unchanged: remove them with `docker compose down` in their directory, or use --cluster local"
+        )
+    return file
 
 
 def up(project: str, services: Sequence[str], environment: Environment) -> None:
@@ -106,8 +138,9 @@ def _compose(
     services: Sequence[str] = (),
 ) -> str:
     """Run a compose command on Rashomon's own compose file. Raises `ClusterError` with the reason and advice."""
+    file = require_own_project(project, services)
     try:
-        return run_compose(compose_file(services), project, arguments, environment, timeout_seconds)
+        return run_compose(file, project, arguments, environment, timeout_seconds)
     except BuildError as error:
         raise ClusterError(
             f"cannot build the image of the replicas: {error}. Run `make images` in a clone of the Rashomon repository, "

@@ -25,7 +25,6 @@ from rashomon.common.errors import root_cause_message
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.timing import wait_until
-from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
@@ -33,6 +32,7 @@ from rashomon.secrets.redact import redact, redact_line
 
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
+DEFAULT_PROJECT = "rashomon"
 PROJECT, SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 WORKING_DIRECTORY = "com.docker.compose.project.working_dir"
 """The label in which compose records the directory of a container's compose file."""
@@ -236,6 +236,11 @@ class Engine:
     def project_directories(self, label: str = LABEL) -> list[str]:
         """Return the directories of the Compose files that have containers with this label, whether running or not."""
         return sorted({entry["Labels"].get(WORKING_DIRECTORY, "") for entry in self._list(label)})
+
+    def foreign_services(self, project: str) -> list[str]:
+        """Return the services of a project that have containers, and are no part of Rashomon's docker-compose.yml."""
+        labels_of_containers = (entry["Labels"] for entry in self._list(f"{PROJECT}={project}"))
+        return sorted({labels.get(SERVICE, "unnamed") for labels in labels_of_containers if LABEL not in labels})
 
     def _list(self, label: str) -> list[Any]:
         """Describe the containers with a label, including the stopped ones."""
@@ -464,7 +469,7 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
     return Container(
         id=raw["Id"],
         part=labels.get(LABEL) or labels[SERVICE],
-        project=labels.get(PROJECT, compose.PROJECT),
+        project=labels.get(PROJECT, DEFAULT_PROJECT),
         running=state["Running"],
         paused=state["Paused"],
         health=(state.get("Health") or {}).get("Status", "none"),
