@@ -43,6 +43,7 @@ from rashomon.harness.campaign.load import (
     Overrides,
     campaign_files,
     describes_system,
+    is_regression_test,
     load_campaign,
     load_description,
     reject_ignored_overrides,
@@ -60,6 +61,8 @@ from rashomon.harness.systems.by_name import make_system
               help="Replace the expectation of every case, so that a finding fails if it recurs.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="MINUTES",
               help="The time for all runs together. Default: no limit.")  # fmt: skip
+@click.option("--repeats", type=click.IntRange(min=1), metavar="N",
+              help="The conclusive repeats that each finding needs. Default: 6 to 11, by its rate.")  # fmt: skip
 @cluster_option
 @click.option("--seed", type=click.IntRange(min=0), metavar="N", help="Run every case once, with this random seed.")
 @click.option("--duration", type=SECONDS, metavar="SECONDS",
@@ -83,6 +86,7 @@ def run_command(
     campaigns: Sequence[Path],
     expect: Literal["valid"] | None,
     minutes: float | None,
+    repeats: int | None,
     cluster: Literal["local", "docker", "simulated"] | None,
     seed: int | None,
     duration: float | None,
@@ -100,8 +104,8 @@ def run_command(
     description, which runs once without faults, by default on three replicas.
 
     Several campaigns, or a directory of campaigns, run as one. With `--expect valid`, the findings that `rashomon explore` has
-    saved are regression tests: each is repeated as often as its rate of recurrence requires, or until the time is up. The exit
-    code is 1 if a finding recurs, and 2 if a finding had no conclusive repeat.
+    saved are regression tests: each is repeated as often as its rate of recurrence requires. The exit code is 1 if a finding
+    recurs, and 2 if a finding has had too few conclusive repeats. A directory includes its subdirectories.
 
     Press Ctrl-C once to end the run early: faults are healed, the cluster is stopped, and the recorded history is
     checked. Press it again to skip the checks.
@@ -114,7 +118,7 @@ def run_command(
     rashomon run quickstart --cluster simulated
     rashomon run partitioned --only "a single coordinator"
     rashomon run multi-paxos --dry-run
-    rashomon run findings/ --expect valid --minutes 3
+    rashomon run findings/ --expect valid
 
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
     run failed, 130 interrupted.
@@ -122,15 +126,16 @@ def run_command(
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
     deadline = time.monotonic() + 60 * (minutes or math.inf)
     campaign = campaigns[0]
-    is_combined = bool(expect or minutes or len(campaigns) > 1 or campaign.is_dir())
+    has_several_files = len(campaigns) > 1 or campaign.is_dir()
+    is_combined = bool(expect or minutes or repeats or has_several_files or is_regression_test(campaign))
     with json_output("run", print_json) as fields:
         if is_combined and executor != "processes":
-            raise BadInput("--executor needs a single campaign file, without --expect and --minutes")
+            raise BadInput("--executor needs a single campaign file that is not a regression test, and no --minutes")
         with loading_campaign(Path(REGRESSIONS) if is_combined else campaign, results, dry_run):
             if is_combined:
                 from rashomon.harness.runs.regressions import load_repeated, run_in_turns  # slow to import
 
-                repeated = load_repeated(campaign_files(campaigns), overrides, expect)
+                repeated = load_repeated(campaign_files(campaigns), overrides, expect, repeats)
                 all_cases = [item.case for item in repeated.values()]
             else:
                 is_description = describes_system(campaign)

@@ -111,7 +111,9 @@ def junit_outcomes():
         (["valid"], 6, 0, "system-out"),
         (["valid", "valid", "violation"], 3, 1, "failure"),
         (["unknown", "no fault", "valid"], 8, 0, "system-out"),
-        (["valid", "unknown"], 12, 0, "system-out"),
+        (["valid", "unknown"], 12, 2, "error"),
+        ([*["unknown"] * 6, "valid"], 12, 0, "system-out"),
+        ([*["no fault"] * 7, "valid"], 12, 2, "error"),
         (["unknown"], 12, 2, "error"),
         (["no fault"], 12, 2, "error"),
         (["not exposed"], 12, 2, "error"),
@@ -187,11 +189,47 @@ def test_the_time_limit_ends_a_first_run_without_counting_as_an_interrupt(staged
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("last", "code"), [("valid", 0), ("violation", 1)])
+@pytest.mark.parametrize(("last", "code"), [("valid", 2), ("violation", 1)])
 def test_the_repeat_that_exceeds_the_time_is_the_last(staged, monkeypatch, last, code):
     staged.add("a", "valid", "valid", last)
     monkeypatch.setattr(time, "monotonic", lambda: 25 * len(staged.cases))
     assert (check("--minutes", "1").exit_code, staged.order) == (code, "aaa")
+
+
+@pytest.mark.parametrize(
+    ("options", "outcome", "runs", "code"),
+    [
+        (["--repeats", "1"], "valid", 1, 0),
+        (["--repeats", "8"], "valid", 8, 0),
+        (["--repeats", "2"], "no fault", 4, 2),
+        (["--repeats", "2", "--seed", "3"], "valid", 2, 0),
+        (["--seed", "3"], "valid", 1, 0),
+        (["--seed", "3"], "no fault", 1, 2),
+    ],
+)
+def test_the_user_can_ask_for_another_number_of_conclusive_repeats(staged, options, outcome, runs, code):
+    staged.add("a", outcome)
+    assert (check(*options).exit_code, len(staged.cases)) == (code, runs)
+
+
+def test_repeats_without_a_finding_are_rejected(staged):
+    staged.add("a", "valid", expect="valid", until_violation=None, recurrence=None)
+    assert check("--repeats", "3").exit_code == 3
+
+
+@pytest.mark.parametrize("recurrence", [None, FINDING["recurrence"]])
+def test_a_case_does_not_pass_with_a_part_of_its_runs(staged, monkeypatch, recurrence):
+    staged.add("a", "valid", expect="valid", recurrence=recurrence)
+    monkeypatch.setattr(time, "monotonic", lambda: 100 * len(staged.cases))
+    done = run("findings/", "--minutes", "1", "--json")
+    assert (done.exit_code, json.loads(done.stdout)["verdict"], staged.order) == (2, "unknown", "a")
+    assert "only 1 of" in Path("results/regressions/junit.xml").read_text()
+
+
+@pytest.mark.parametrize("expect", ["valid", None])
+def test_a_finding_that_expects_valid_gets_its_repeats_without_the_flag(staged, expect):
+    staged.add("a", "valid", expect=expect, until_violation=None)
+    assert (run("findings/a.yaml").exit_code, len(staged.cases)) == (0, 6)
 
 
 @pytest.mark.slow

@@ -79,7 +79,7 @@ from rashomon.harness.campaign.locate import (
     DESCRIPTION_KEYS,
     locate_systems,
 )
-from rashomon.harness.campaign.recurrence import Recurrence, stored_recurrence
+from rashomon.harness.campaign.recurrence import Recurrence, is_saved_finding
 from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
 from rashomon.harness.mappings import without_keys
@@ -230,6 +230,14 @@ def describes_system(path: Path) -> bool:
     return path.is_file() and _is_description(_read_campaign_or_system(path))  # a pipe can be read only once
 
 
+def is_regression_test(path: Path) -> bool:
+    """Return whether the file is a saved finding that has been changed to expect `valid`."""
+    with suppress(BadInput):  # loading reports it
+        data = _read_campaign_or_system(path) if path.is_file() else {}
+        return is_saved_finding(data) and data.get("expect", "valid") == "valid"
+    return False
+
+
 def campaign_files(paths: Sequence[Path]) -> list[Path]:
     """Replace each directory by its YAML files, except for system descriptions. Raises `BadInput` if it has none."""
     files = []
@@ -350,7 +358,7 @@ def _load(
     cases, effects = _cases_of(document, overrides or Overrides())
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
     is_in_search = path.match("finding-*.yaml") and path.with_name(SEARCH_STATE).exists()
-    is_finding = is_in_search or stored_recurrence(document.data) is not None
+    is_finding = is_in_search or is_saved_finding(document.data)
     if not (is_generated or is_builtin or is_in_search):
         _reject_secrets(document)
     if not (is_generated or is_builtin or is_finding):

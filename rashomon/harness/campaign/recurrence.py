@@ -40,6 +40,11 @@ class Recurrence(BaseModel):
         return math.ceil(math.log(_MAX_CHANCE_OF_LUCK) / math.log(1 - rate))
 
 
+def is_saved_finding(campaign: Mapping[str, Any]) -> bool:
+    """Return whether a search has saved a campaign, which need not be valid."""
+    return "recurrence" in campaign or bool(_FORMER_DESCRIPTION.search(str(campaign.get("description", ""))))
+
+
 def stored_recurrence(campaign: Mapping[str, Any]) -> Recurrence | None:
     """Return the recurrence in the data of a valid campaign, or None if no search has saved that campaign."""
     if "recurrence" in campaign:

@@ -1,19 +1,23 @@
 """Runs several campaigns as one, and repeats the findings among them within a time limit.
 
 Real runs are not deterministic, so one valid run says little about a finding. The findings take turns, so that each gets a
-repeat before any gets a second one. In the end, a single run stands for all repeats of a case.
+repeat before any gets a second one. In the end, a single run stands for all repeats of a case. A case that lacks
+repeats is `unknown`.
 """
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from rashomon.checking.checkers.guarantees import guarantee_of
 from rashomon.checking.checkers.result import Verdict
+from rashomon.checking.history.operations import grouped
+from rashomon.common.errors import BadInput
+from rashomon.common.text import counted
 from rashomon.common.yaml_document import read_document
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import REGRESSIONS, Overrides, load_campaign
@@ -23,6 +27,7 @@ from rashomon.harness.diagnosis.held_rules import explain_shortfall
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign import CampaignRunner, result_of
 from rashomon.harness.runs.campaign_junit import record_run
+from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 
 
@@ -35,7 +40,9 @@ class RepeatedCase:
     """For a finding, the number of conclusive repeats that it needs. Otherwise 0, and each seed runs once."""
     fault_kinds: set[str]
     """The kinds of fault that a conclusive repeat needs."""
-    seeds: list[int] = field(default_factory=list)
+    seeds: list[int]
+    attempts: int
+    """The number of runs after which the case ends in any event."""
     seconds: float = 0.0
     """The length of the latest run."""
     runs: list[RunResult] = field(default_factory=list)
@@ -62,10 +69,30 @@ class RepeatedCase:
             self.conclusive.append(run)
 
     @property
+    def has_enough_runs(self) -> bool:
+        return len(self.conclusive) >= self.repeats if self.repeats else len(self.runs) >= len(self.seeds)
+
+    @property
     def is_finished(self) -> bool:
-        needed = max(self.repeats, len(self.seeds))
-        attempts = needed * ATTEMPTS_PER_REPEAT if self.repeats else needed
-        return bool(self.decisive) or len(self.conclusive) >= needed or len(self.runs) >= attempts
+        return bool(self.decisive) or self.has_enough_runs or len(self.runs) >= self.attempts
+
+    def describe_count(self) -> str:
+        if self.repeats:
+            return f"{len(self.conclusive)} of {counted(self.repeats, 'conclusive repeat')}"
+        return f"{len(self.runs)} of {counted(len(self.seeds), 'seed')}"
+
+    def representative(self) -> RunResult:
+        """Return the run that stands for all runs of the case."""
+        run = self.decisive or (self.conclusive or self.runs)[-1]
+        if self.decisive or self.has_enough_runs or run.verdict != "valid" or not run.as_expected:
+            return run
+        if len(self.runs) >= self.attempts:
+            doubt = next(other.reason for other in reversed(self.runs) if other not in self.conclusive)
+            cause = f"because the other runs were inconclusive: {doubt}"
+        else:
+            fewer = ", or ask for fewer with --repeats" if self.repeats else ""
+            cause = f"because the time ended: raise --minutes{fewer}"
+        return replace(run, verdict="unknown", reason=f"only {self.describe_count()} ran, {cause}", as_expected=False)
 
 
 def _with_wider_points(case: RunSpec) -> RunSpec:
@@ -88,36 +115,54 @@ def _why_inconclusive(case: RunSpec, kinds: set[str], run: RunResult) -> str:
     return ""
 
 
-def load_repeated(files: Sequence[Path], overrides: Overrides, expect: Verdict | None) -> dict[str, RepeatedCase]:
+def load_repeated(
+    files: Sequence[Path], overrides: Overrides, expect: Verdict | None, repeats: int | None
+) -> dict[str, RepeatedCase]:
     """Return the cases of campaign files by their new names, with `expect` instead of their own expectation.
 
-    A case keeps its expected anomalies, because they also decide what its run waits for.
+    A case keeps its expected anomalies, because they also decide what its run waits for. `repeats` replaces the number of
+    conclusive repeats of each finding. Without it, a seed in `overrides` means a single run.
     """
-    repeated_by_name: dict[str, RepeatedCase] = {}
-    changes = {"expect": expect, "until_violation": False} if expect else {}
-    for file in files:
-        cases = load_campaign(file, overrides)
-        data = read_document(file).data
-        recurrence = stored_recurrence(data)
-        own_kinds = {kind for symptom in data.get("symptoms", ()) for kind in symptom.get("faults", ())}
-        for case in cases:
-            is_finding = bool(recurrence or (expect and case.expect == "violation"))
-            name = f"{file}: {without_seed(case.case) if is_finding or case.until_violation else case.case}"
-            renamed = case.model_copy(update={"campaign": REGRESSIONS, "case": name, **changes})
-            repeats = (recurrence or Recurrence()).needed_repeats if is_finding and overrides.seed is None else 0
-            kinds = set(planned_kinds(case))
-            repeated_by_name.setdefault(name, RepeatedCase(renamed, repeats, kinds & own_kinds or kinds)).seeds.append(
-                case.seed
-            )
+    repeated_by_name = {
+        repeated.case.case: repeated for file in files for repeated in _load_file(file, overrides, expect, repeats)
+    }
+    if repeats and not any(repeated.repeats for repeated in repeated_by_name.values()):
+        raise BadInput("--repeats has no effect, because no campaign is a finding: list more `seeds` instead")
     return repeated_by_name
+
+
+def _load_file(file: Path, overrides: Overrides, expect: Verdict | None, repeats: int | None) -> Iterator[RepeatedCase]:
+    cases = load_campaign(file, overrides)
+    data = read_document(file).data
+    recurrence = stored_recurrence(data)
+    own_kinds = {kind for symptom in data.get("symptoms", ()) for kind in symptom.get("faults", ())}
+    changes = {"expect": expect, "until_violation": False} if expect else {}
+
+    def is_finding(case: RunSpec) -> bool:
+        return bool(recurrence or (expect and case.expect == "violation"))
+
+    def name_of(case: RunSpec) -> str:
+        return f"{file}: {without_seed(case.case) if is_finding(case) or case.until_violation else case.case}"
+
+    for name, (case, *others) in grouped(cases, name_of).items():
+        seeds = [case.seed, *(other.seed for other in others)]
+        if not is_finding(case):
+            needed, attempts = 0, len(seeds)
+        elif overrides.seed is not None and repeats is None:
+            needed, attempts = 1, 1
+        else:
+            needed = repeats or max((recurrence or Recurrence()).needed_repeats, len(seeds))
+            attempts = needed * ATTEMPTS_PER_REPEAT
+        renamed = case.model_copy(update={"campaign": REGRESSIONS, "case": name, **changes})
+        kinds = set(planned_kinds(case))
+        yield RepeatedCase(renamed, needed, kinds & own_kinds or kinds, seeds, attempts)
 
 
 def run_in_turns(repeated_by_name: Mapping[str, RepeatedCase], deadline: float, runner: CampaignRunner) -> None:
     """Run the cases of `runner` until each is finished, or until `deadline` on the monotonic clock.
 
     A repeat starts only if the previous one would fit into the remaining time. If it then takes longer, it may be waiting for
-    lost data, so it is not interrupted: the earlier repeats would let the case pass. A case without a conclusive run is
-    interrupted at the deadline.
+    lost data, so it is not interrupted. A case without a conclusive run is interrupted at the deadline.
     """
     selected = [repeated_by_name[case.case] for case in runner.cases]
     waiting = list(enumerate(selected, 1))
@@ -141,8 +186,9 @@ def run_in_turns(repeated_by_name: Mapping[str, RepeatedCase], deadline: float, 
     for repeated in selected:
         if repeated.runs:
             runner.not_started.remove(repeated.case)
-            runner.runs.append(repeated.decisive or (repeated.conclusive or repeated.runs)[-1])
+            runner.runs.append(repeated.representative())
             record_run(runner.runs[-1], [])
         if repeated.repeats and not repeated.decisive:
-            count = f"{len(repeated.conclusive)} of the {repeated.repeats} conclusive repeats"
-            runner.notes.append(f"{repeated.case.case}: {count} that its rate requires.")
+            runner.notes.append(f"{repeated.case.case}: {repeated.describe_count()}.")
+    descriptions = filter(None, (source_of(case.system.name).copied_file for case in runner.cases))
+    runner.notes += [f"Tested description: {description}" for description in dict.fromkeys(descriptions)]

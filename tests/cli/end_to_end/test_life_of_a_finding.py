@@ -132,7 +132,7 @@ def test_a_bug_is_found_accepted_and_fixed_and_then_guards_pull_requests(tmp_pat
     project.commit("Keep deletes, and no longer accept the loss")
     project.set("FORGETS_WRITES", False)
     project.commit("Keep writes")
-    assert "conclusive repeats that its rate requires" in project.shell(check)
+    assert re.search(r"(\d+) of \1 conclusive repeats", project.shell(check))
 
     project.shell("git revert --no-edit HEAD")
     assert "violation (expected: valid): A write was lost" in project.shell(check, code=1)
