@@ -103,12 +103,14 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
 
 
 def _system_names(parameters: Mapping[str, Any]) -> Sequence[str]:
-    from rashomon.harness.campaign.load import campaign_files, system_names
+    from rashomon.harness.campaign.listing import campaign_files
+    from rashomon.harness.campaign.load import system_names
     from rashomon.harness.campaign.locate import locate_system
 
     with suppress(BadInput):  # the command reports it
         if "campaigns" in parameters:
-            return [name for file in campaign_files(parameters["campaigns"]) for name in system_names(file)]
+            files = campaign_files(parameters["campaigns"], parameters["results"])
+            return [name for file in files for name in system_names(file)]
         if "campaign" in parameters:
             return system_names(parameters["campaign"])
         if "system" in parameters:

@@ -38,10 +38,10 @@ from rashomon.common.errors import (
 from rashomon.common.text import counted
 from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
+from rashomon.harness.campaign.listing import campaign_files
 from rashomon.harness.campaign.load import (
     REGRESSIONS,
     Overrides,
-    campaign_files,
     describes_system,
     is_regression_test,
     load_campaign,
@@ -135,7 +135,7 @@ def run_command(
             if is_combined:
                 from rashomon.harness.runs.regressions import load_repeated, run_in_turns  # slow to import
 
-                repeated = load_repeated(campaign_files(campaigns), overrides, expect, repeats)
+                repeated = load_repeated(campaign_files(campaigns, results), overrides, expect, repeats)
                 all_cases = [item.case for item in repeated.values()]
             else:
                 is_description = describes_system(campaign)

@@ -294,7 +294,7 @@ def test_a_copied_finding_loads_as_in_its_search(mark):
     (planned,) = json.loads(check("--dry-run", "--json").stdout)["planned"]
     assert (
         [planned["system"]["name"]]
-        == _system_names({"campaigns": [Path("findings")]})
+        == _system_names({"campaigns": [Path("findings")], "results": Path("results")})
         == [str(Path.cwd() / "store.yaml")]
     )
 

@@ -238,19 +238,6 @@ def is_regression_test(path: Path) -> bool:
     return False
 
 
-def campaign_files(paths: Sequence[Path]) -> list[Path]:
-    """Replace each directory by its YAML files, except for system descriptions. Raises `BadInput` if it has none."""
-    files = []
-    for path in paths:
-        listed = (
-            [file for file in sorted(path.glob("*.y*ml")) if not describes_system(file)] if path.is_dir() else [path]
-        )
-        if not listed:
-            raise BadInput(f"{path}: the directory has no campaign: copy the file of a finding into it")
-        files += listed
-    return list(dict.fromkeys(files))
-
-
 def parse_campaign(
     data: Mapping[str, Any], path: Path, overrides: Overrides | None = None, is_generated: bool = False
 ) -> list[RunSpec]:
