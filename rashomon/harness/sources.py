@@ -146,14 +146,27 @@ def _find_relative(directory: Path, name: str) -> Path:
     """Return the file that a campaign in `directory` names.
 
     A saved campaign names `../../../shop.yaml`, and is then moved out of `results`. If such a path leads nowhere, the nearest
-    `shop.yaml` in or above `directory` counts. The search ends at the top of the repository, or else at the current directory.
+    file of that name counts.
     """
     if not name.startswith("../") or "\0" in name or os.access(directory / name, os.F_OK):
         return directory / name
+    return nearest_file(directory, name) or directory / name
+
+
+def nearest_file(directory: Path, name: str) -> Path | None:
+    """For a name such as `../../../app/shop.yaml`, return the nearest `app/shop.yaml` in or above `directory`, if any.
+
+    The search ends at the top of the checkout, or else at the current directory.
+    """
     places = [directory.resolve(), *directory.resolve().parents]
-    tops = [*(place for place in places if os.access(place / ".git", os.F_OK)), *({Path.cwd()} & {*places}), places[0]]
-    moved = (place / re.sub(r"^(\.\./)+", "", name) for place in places if place.is_relative_to(tops[0]))
-    return next((path for path in moved if os.access(path, os.F_OK)), directory / name)
+    top = checkout_of(places[0]) or (Path.cwd() if Path.cwd() in places else places[0])
+    moved = (place / re.sub(r"^(\.\./)+", "", name) for place in places if place.is_relative_to(top))
+    return next((path for path in moved if os.access(path, os.F_OK)), None)
+
+
+def checkout_of(path: Path) -> Path | None:
+    """Return the top of the innermost Git checkout that contains an absolute path, if any."""
+    return next((place for place in (path, *path.parents) if os.access(place / ".git", os.F_OK)), None)
 
 
 def hash_command(command: list[str]) -> str:

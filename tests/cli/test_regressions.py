@@ -180,6 +180,14 @@ def test_a_crash_point_that_a_fix_has_renamed_is_tried_after_any_call(staged):
     assert points == [["rename a to b after write a"], ["rename a to b"]]
 
 
+def test_the_output_names_the_tested_description(staged, monkeypatch):
+    Path("store.yaml").write_text(f"run: exec true\n{HTTP}")
+    staged.add("a", "valid", systems="../../../store.yaml")
+    monkeypatch.setattr("rashomon.cli.run.check_requirements", lambda cases: None)
+    monkeypatch.setattr("rashomon.harness.runs.client_check._needs_check", lambda case: False)
+    assert f"Tested description: {Path.cwd() / 'store.yaml'}" in check("--repeats", "1").stdout
+
+
 @pytest.mark.long
 def test_the_time_limit_ends_a_first_run_without_counting_as_an_interrupt(staged, monkeypatch):
     staged.add("a", "endless")

@@ -79,6 +79,7 @@ from rashomon.harness.campaign.locate import (
     DESCRIPTION_KEYS,
     locate_systems,
 )
+from rashomon.harness.campaign.moved_findings import SavedFinding
 from rashomon.harness.campaign.recurrence import Recurrence, is_saved_finding
 from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
@@ -276,8 +277,16 @@ def system_names(path: Path) -> list[str]:
     """Return the systems of a campaign file, without validating it. A system description names itself."""
     if _is_description(data := _read_campaign_or_system(path)):
         return [str(path.resolve())]
-    named = [locate_systems(entry, path.parent).get("systems") for entry in _raw_entries(data)]
+    named = [_locate(entry, data, path).get("systems") for entry in _raw_entries(data)]
     return [_system_name(item) for systems in named for item in to_list(systems)]
+
+
+def _locate(entry: dict[str, Any], campaign: Mapping[str, Any], path: Path) -> dict[str, Any]:
+    """Return an entry of the campaign in `path`, with absolute paths for its systems."""
+    if is_saved_finding(campaign) and "systems" in entry:
+        is_in_search = path.with_name(SEARCH_STATE).exists()
+        entry = {**entry, "systems": SavedFinding(path, is_in_search).in_own_checkout(entry["systems"])}
+    return locate_systems(entry, path.parent)
 
 
 def _system_name(item: Any) -> str:
@@ -327,7 +336,7 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
     document = read_document(path, max_items=MAX_CASES)
     cases = _load(document, None, left_to_search=left_to_search)
     top = without_keys(document.data, _File.model_fields)
-    entries = [locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
+    entries = [_locate({**top, **entry}, document.data, path) for entry in document.data.get("cases") or [{}]]
     return [
         {"name": _to_campaign_name(cases[0].campaign), **_with_symptoms(entry, path.parent), "systems": system}
         for entry in entries
@@ -420,7 +429,7 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
     specs: list[RunSpec] = []
     effects = SettingEffects()
     for number, entry in enumerate(file.cases or [top]):
-        located = locate_systems(overrides.apply({**top, **entry}), path.parent)
+        located = _locate(overrides.apply({**top, **entry}), document.data, path)
         for system_number, merged in overrides.by_system(located):
             place_in_file = partial(_place_in_file, entry if file.cases else {}, number, system_number)
             try:
