@@ -22,6 +22,7 @@ from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campa
 from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign, is_campaign_file
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
+from rashomon.harness.report.junit import entries_of
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.runs.campaign import CampaignRunner, seeds_of_search
@@ -36,6 +37,7 @@ from rashomon.secrets.redact import redact_input
 
 _log = logging.getLogger(__name__)
 
+_MAPPING_FILE = "campaign"
 Campaign = str | PathLike[str] | Mapping[str, Any]
 ClusterName = Literal["local", "docker", "simulated"]
 runner_notices: list[str] = []
@@ -67,9 +69,9 @@ def run(
     """
     __tracebackhide__ = True  # for pytest
     overrides = make_overrides(seed, cluster, duration_seconds, replicas)
-    cases, directory = load_cases(campaign, Path(), overrides, only, Path(results))
+    cases, file = load_cases(campaign, Path(), overrides, only, Path(results))
     reject_ignored_overrides(overrides, cases)
-    return run_cases(cases, directory, Path(results))
+    return run_cases(cases, file, Path(results))
 
 
 class CampaignCase:
@@ -84,26 +86,26 @@ class CampaignCase:
     seeds: tuple[int, ...]
     """The seed of the case, or with `until_violation` the seeds to try."""
 
-    def __init__(self, specs: Sequence[RunSpec], directory: Path, results: Path) -> None:
+    def __init__(self, specs: Sequence[RunSpec], file: Path, results: Path) -> None:
         self.name = specs[0].case if len(specs) == 1 else without_seed(specs[0].case)
         self.seeds = tuple(spec.seed for spec in specs)
         self._specs = specs
-        self._directory = directory
+        self._file = file
         self._results = results
 
     def run(self) -> CampaignResults:
         """Run the case, and return its results. This raises the same exceptions as `rashomon.run`."""
         __tracebackhide__ = True  # for pytest
-        return run_cases(self._specs, self._directory, self._results)
+        return run_cases(self._specs, self._file, self._results)
 
     def __repr__(self) -> str:
         return f"<CampaignCase {self.name}>"
 
 
-def split_cases(specs: Sequence[RunSpec], directory: Path, results: Path) -> list[CampaignCase]:
+def split_cases(specs: Sequence[RunSpec], file: Path, results: Path) -> list[CampaignCase]:
     """Split a campaign into the parts that can run independently."""
     searches = [(spec, seeds_of_search(spec, specs)) for spec in specs]
-    return [CampaignCase(seeds, directory, results) for spec, seeds in searches if spec is seeds[0]]
+    return [CampaignCase(seeds, file, results) for spec, seeds in searches if spec is seeds[0]]
 
 
 def make_overrides(
@@ -127,9 +129,10 @@ def make_overrides(
 def load_cases(
     campaign: Campaign, base: Path, overrides: Overrides, only: str | None, results: Path
 ) -> tuple[list[RunSpec], Path]:
-    """Return the cases of a campaign, and the directory that holds its custom classes. Paths are relative to `base`.
+    """Return the cases of a campaign, and its file, whose directory holds its custom classes. Paths are relative to `base`.
 
-    If the campaign is invalid, its JUnit file in `results` is replaced by the error.
+    A mapping gets the path of a file in `base` that does not exist. If the campaign is invalid, its entries in the JUnit
+    file in `results` are replaced by the error.
     """
     __tracebackhide__ = True  # for pytest
     try:
@@ -150,17 +153,16 @@ def _load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str 
         raise BadInput(f"only={_quote(only)}: give a part of a case's name, as a string")
     with public_errors(), assuming_namespaces():
         if isinstance(campaign, Mapping):
-            directory = base
-            with importable(directory):
+            path = base / _MAPPING_FILE
+            with importable(base):
                 cases = parse_mapping(campaign, base, overrides)
         else:
             path = base / campaign
             is_name = re.fullmatch(r"[\w-]+", fspath(campaign)) and not is_campaign_file(path)
             path = _builtin_campaign(fspath(campaign), path) if is_name else find_campaign(path)
-            directory = path.parent
-            with importable(directory):
+            with importable(path.parent):
                 cases = load_campaign(path, overrides)
-        return matching_cases(cases, only, "only"), directory.resolve()
+        return matching_cases(cases, only, "only"), path.parent.resolve() / path.name
 
 
 def _quote(argument: object) -> str:
@@ -177,7 +179,7 @@ def parse_mapping(
 ) -> list[RunSpec]:
     """Return the cases of a campaign that was written in Python. Error messages refer to it as `origin`."""
     __tracebackhide__ = True  # pytest would print the arguments, which may include a password
-    path = base / "campaign"
+    path = base / _MAPPING_FILE
     try:
         return parse_campaign(_plain(campaign), path, overrides)
     except DocumentError as error:
@@ -201,16 +203,16 @@ def _plain(value: Any) -> Any:
         raise BadInput(f"the campaign cannot contain {_quote(value)}: {advice}") from None
 
 
-def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:
+def run_cases(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignResults:
     """Check the machine and the clients, and then run the cases, in the runner container if they need it."""
     __tracebackhide__ = True  # for pytest
     with public_errors():
         names = [case.system.name for case in cases]
-        if runner := runner_for_systems(names, [directory, results], _show_runner_notice):
+        if runner := runner_for_systems(names, [file.parent, results], _show_runner_notice):
             from rashomon.harness.runner.calls import call
 
-            return call(runner, _run_in_runner, cases, directory, results)
-    return _run_here(cases, directory, results)
+            return call(runner, _run_in_runner, cases, file, results)
+    return _run_here(cases, file, results)
 
 
 def _show_runner_notice(notice: str) -> None:
@@ -219,19 +221,19 @@ def _show_runner_notice(notice: str) -> None:
         print(f"rashomon: {notice}", file=sys.stderr, flush=True)
 
 
-def _run_in_runner(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:
+def _run_in_runner(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignResults:
     try:
-        with importable(directory):
+        with importable(file.parent):
             for case in cases:
                 check_case(case)  # a Mac cannot know which faults the engine's kernel supports
     except ValidationError as error:
         raise MissingAbility(str(explain(error, RunSpec)[0])) from None
-    return _run_here(cases, directory, results)
+    return _run_here(cases, file, results)
 
 
-def _run_here(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:
+def _run_here(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignResults:
     interrupt = threading.Event()
-    with public_errors(), importable(directory), only_to_files():
+    with public_errors(), importable(file.parent), entries_of(file), only_to_files():
         results = results.absolute()
         runner = _StoppingRunner(cases, results, interrupt)
         with starting(cases, results):

@@ -105,7 +105,9 @@ def explore_command(
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
     run failed, 130 interrupted.
     """
-    with json_output("explore", print_json) as fields:
+    from rashomon.harness.report.junit import entries_of  # slow to import
+
+    with json_output("explore", print_json) as fields, entries_of(campaign):
         with loading_campaign(campaign, results, dry_run):
             entries = _real_entries(campaign, cluster)
             cases = _cases_in_virtual_time(campaign, entries, only, cluster, dry_run)

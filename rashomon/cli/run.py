@@ -131,11 +131,13 @@ def run_command(
     with json_output("run", print_json) as fields:
         if is_combined and executor != "processes":
             raise BadInput("--executor needs a single campaign file that is not a regression test, and no --minutes")
-        with loading_campaign(Path(REGRESSIONS) if is_combined else campaign, results, dry_run):
+        source = Path(REGRESSIONS) if is_combined else campaign
+        with loading_campaign(source, results, dry_run):
+            files = campaign_files(campaigns, results) if is_combined else []
             if is_combined:
                 from rashomon.harness.runs.regressions import load_repeated, run_in_turns  # slow to import
 
-                repeated = load_repeated(campaign_files(campaigns, results), overrides, expect, repeats)
+                repeated = load_repeated(files, overrides, expect, repeats)
                 all_cases = [item.case for item in repeated.values()]
             else:
                 is_description = describes_system(campaign)
@@ -150,9 +152,11 @@ def run_command(
                 click.echo(case.as_yaml(), nl=False)
             return
         from rashomon.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
+        from rashomon.harness.report.junit import entries_of
         from rashomon.harness.runs.campaign_junit import forget_removed_cases, starting
 
-        forget_removed_cases(all_cases, results, keeps_other_seeds=seed is not None)
+        click.get_current_context().with_resource(entries_of(source))
+        forget_removed_cases(all_cases, results, keeps_other_seeds=seed is not None, combined_files=files)
         with starting(cases, results):
             check_requirements(cases)
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):

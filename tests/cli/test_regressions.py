@@ -262,6 +262,14 @@ def test_a_removed_finding_leaves_the_junit_file(staged):
     assert (check().exit_code, junit_outcomes()) == (0, {"findings/b.yaml": "system-out"})
 
 
+def test_findings_that_are_checked_one_by_one_keep_their_entries(staged):
+    staged.add("a", "violation")
+    staged.add("b", "valid")
+    for name in "ab":
+        run(f"findings/{name}.yaml", "--expect", "valid", "--repeats", "1")
+    assert junit_outcomes() == {"findings/a.yaml": "failure", "findings/b.yaml": "system-out"}
+
+
 @pytest.mark.slow
 def test_several_paths_keep_their_expectations_without_the_flag(staged):
     staged.add("a", "valid", "valid", "violation")

@@ -5,13 +5,20 @@
 - The remaining cases are failures. Their text lists the findings.
 
 In a search, each finding is a test case too. It passes if it is expected or accepted.
+
+Several campaign files may have the same name, and then share a JUnit file. Each entry therefore names its campaign file, and a
+command changes only the entries of its own file (see `entries_of`).
 """
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
+from typing import NamedTuple
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
@@ -28,8 +35,20 @@ from rashomon.harness.run_result import RunResult, describe_unexpected
 JUNIT_FILE = "junit.xml"
 _LOCK_SECONDS = 10.0
 _PART_OF = "finding_of"
+_SOURCE = "campaign_file"
+_campaign_file: ContextVar[Path | None] = ContextVar("campaign_file", default=None)
 # Characters that XML 1.0 (section 2.2) doesn't allow.
 _ILLEGAL = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+
+
+@contextmanager
+def entries_of(campaign_file: Path) -> Iterator[None]:
+    """Attribute the entries that the block adds to a campaign file, if that is a regular file."""
+    token = _campaign_file.set(campaign_file.resolve() if os.path.isfile(campaign_file) else None)  # noqa: PTH113
+    try:
+        yield
+    finally:
+        _campaign_file.reset(token)
 
 
 def write_junit_file(directory: Path, name: str, cases: Sequence[Element]) -> Path:
@@ -60,13 +79,36 @@ def update_junit_file(campaign: Path, cases: Iterable[Element], removed: Iterabl
     with locked(campaign, _LOCK_SECONDS):
         cases = list(cases)
         replaced = set(map(_identity, cases))
-        earlier = (
-            case for case in _earlier_cases(campaign) if (_property(case, _PART_OF), _identity(case)[1]) not in replaced
-        )
+        own, others = _earlier_cases(campaign)
+        earlier = (case for case in own if (_property(case, _PART_OF), _identity(case)[1]) not in replaced)
         newest = {_identity(case): case for case in (*earlier, *cases)}
         for case in removed:
             newest.pop(_identity(case), None)
-        return write_junit_file(campaign, campaign.name, [*newest.values()])
+        return _write_shared_file(campaign, [*newest.values()], others)
+
+
+def replace_own_cases(campaign: Path, case: Element) -> None:
+    """Replace all entries of the current campaign file by one test case."""
+    with locked(campaign, _LOCK_SECONDS):
+        _write_shared_file(campaign, [case], _earlier_cases(campaign).others)
+
+
+def _write_shared_file(campaign: Path, own: Sequence[Element], others: Sequence[Element]) -> Path:
+    if file := _campaign_file.get():
+        source = valid_xml(os.path.relpath(file, _project_of(campaign)))
+        for case in own:
+            for properties in case.findall("properties"):
+                properties[:] = [entry for entry in properties if entry.get("name") != _SOURCE]
+                SubElement(properties, "property", name=_SOURCE, value=source)
+    if others:  # a CI server shows only one of the test cases with the same class and name
+        for case in (*others, *own):
+            case.set("classname", _property(case, _SOURCE) or campaign.name)
+    return write_junit_file(campaign, campaign.name, [*others, *own])
+
+
+def _project_of(campaign: Path) -> Path:
+    """Return the directory that contains the results. The paths of campaign files are relative to it."""
+    return campaign.resolve().parent.parent
 
 
 def remove_other_cases(campaign: Path, cluster: str, is_current: Callable[[str], bool], spared: str = "") -> None:
@@ -76,27 +118,39 @@ def remove_other_cases(campaign: Path, cluster: str, is_current: Callable[[str],
     """
     cases = [
         case
-        for case in _earlier_cases(campaign)
+        for case in _earlier_cases(campaign).own
         if _property(case, "cluster") == cluster and not (campaign / _property(case, "folder") / spared).is_file()
     ]
     if removed := [case for case in cases if not is_current(_property(case, _PART_OF) or case.get("name", ""))]:
         update_junit_file(campaign, [], removed)
 
 
-def _earlier_cases(campaign: Path) -> list[Element]:
-    """Return the entries of a campaign's file, except those of deleted runs and that of a campaign that could not be loaded."""
+class _EarlierCases(NamedTuple):
+    own: list[Element]
+    """The entries of the current campaign file, and those whose file is unknown or no longer exists."""
+    others: list[Element]
+
+
+def _earlier_cases(campaign: Path) -> _EarlierCases:
+    """Return the entries of a campaign's JUnit file, except those of deleted runs and the own error from loading."""
     try:
         cases = ElementTree.parse(campaign / JUNIT_FILE).findall("testsuite/testcase")
     except (OSError, ValueError, LookupError, ElementTree.ParseError):
-        return []
-    return [
-        case
-        for case in cases
-        if _property(case, "cluster")
-        and (campaign / _property(case, "folder")).is_dir()
-        and re.fullmatch(r"\d+\.\d+", case.get("time", ""))
-        and case.find("*/*/*") is None  # deep nesting is not ours, and could not be written again
-    ]
+        cases = []
+    earlier = _EarlierCases([], [])
+    project = _project_of(campaign)
+    for case in cases:
+        is_usable = (
+            (campaign / _property(case, "folder")).is_dir()
+            and re.fullmatch(r"\d+\.\d+", case.get("time", ""))
+            and case.find("*/*/*") is None  # deep nesting is not ours, and could not be written again
+        )
+        file = Path(os.path.normpath(project / _property(case, _SOURCE)))
+        if is_usable and file != _campaign_file.get() and os.path.isfile(file):  # noqa: PTH113 (a name may be too long)
+            earlier.others.append(case)
+        elif is_usable and _property(case, "cluster"):
+            earlier.own.append(case)
+    return earlier
 
 
 def _identity(case: Element) -> tuple[str | None, str]:

@@ -23,9 +23,10 @@ from rashomon.harness.report.junit import (
     JUNIT_FILE,
     case_of_run,
     case_without_run,
+    entries_of,
     remove_other_cases,
+    replace_own_cases,
     update_junit_file,
-    write_junit_file,
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import campaign_directory
@@ -56,14 +57,25 @@ def record_without_run(cases: Sequence[RunSpec], results: Path, reason: str = UN
         (directory / SUMMARY_FILE).unlink()
 
 
-def forget_removed_cases(cases: Sequence[RunSpec], results: Path, keeps_other_seeds: bool) -> None:
-    """Remove the entries of cases that were renamed or deleted. `cases` is the whole campaign, not a selection."""
+def forget_removed_cases(
+    cases: Sequence[RunSpec], results: Path, keeps_other_seeds: bool, combined_files: Sequence[Path] = ()
+) -> None:
+    """Remove the entries of cases that were renamed or deleted. `cases` is the whole campaign, not a selection.
+
+    If the cases are from `combined_files`, their names begin with their file, and other existing files keep their entries.
+    """
     name_of = without_seed if keeps_other_seeds else str
     names = {name_of(case.case) for case in cases}
+    loaded = {file.resolve() for file in combined_files}
+
+    def is_current(name: str) -> bool:
+        file = Path(name.partition(": ")[0])
+        return name_of(name) in names or (bool(loaded) and file.is_file() and file.resolve() not in loaded)
+
     directory = campaign_directory(results, cases[0].campaign)
     with suppress(OSError):  # the first run reports a directory that is not writable
         for cluster in {case.cluster for case in cases}:
-            remove_other_cases(directory, cluster, lambda name: name_of(name) in names)
+            remove_other_cases(directory, cluster, is_current)
 
 
 def record_errors(directory: Path, errors: Sequence[Element]) -> None:
@@ -82,13 +94,13 @@ def record_run(result: RunResult, superseded: Sequence[RunSpec]) -> None:
 
 
 def record_load_error(campaign: Path | Mapping[str, Any], results: Path, error: BadInput) -> None:
-    """If a campaign that cannot be loaded has an earlier JUnit file, replace its content by the error."""
+    """If a campaign that cannot be loaded has an earlier JUnit file, replace its entries by the error."""
     name = _campaign_name(campaign)
     directory = campaign_directory(results, name)
-    with suppress(OSError):
+    with suppress(OSError), entries_of(campaign if isinstance(campaign, Path) else Path()):
         if (directory / JUNIT_FILE).exists():
             (directory / SUMMARY_FILE).unlink(missing_ok=True)
-            write_junit_file(directory, name, [case_without_run(name, "load the campaign", "", str(error))])
+            replace_own_cases(directory, case_without_run(name, "load the campaign", "", str(error)))
 
 
 def _without_run(case: RunSpec, reason: str) -> Element:

@@ -148,3 +148,23 @@ def test_a_search_for_a_violation_is_one_test_case():
     assert command() == 0 and problems() == [""]
     Path("ours.yaml").write_text(f"{CAMPAIGN}expect: violation\nuntil_violation: true")
     assert command() == 1 and [*map(bool, problems())] == [True]
+
+
+@pytest.mark.parametrize("mistake", ["expect: violation", "replikas: 3"], ids=["fails", "is invalid"])
+def test_files_with_the_same_campaign_name_keep_their_entries(mistake):
+    Path("other").mkdir()
+    other = Path("other/ours.yaml")
+    other.write_text(CAMPAIGN.replace("[1, 2, 3]", "1") + mistake)
+    assert CliRunner().invoke(main, ["run", str(other)]).exit_code != 0
+    assert sorted(map(bool, problems())) == [False, False, False, True]
+    assert command("--seed", "1") == 0 and rashomon.run("ours.yaml", seed=1)
+    assert sorted(map(bool, problems())) == [False, False, False, True]
+    cases = ElementTree.parse("results/nightly/junit.xml").iter("testcase")
+    assert {case.get("classname") for case in cases} == {"ours.yaml", "other/ours.yaml"}
+    other.unlink()
+    assert command("--seed", "1") == 0 and problems() == ["", "", ""]
+
+
+def test_a_renamed_file_replaces_its_entries():
+    Path("ours.yaml").rename("renamed.yaml")
+    assert rashomon.run("renamed.yaml", seed=1) and problems() == ["", "", ""]
