@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,7 @@ from rich.markup import escape
 from rashomon.checking.history.operations import grouped
 from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.cli.options import executor_and_jobs, interruptible, select_cases
-from rashomon.cli.output.analysis_files import write_analysis
+from rashomon.cli.output.analysis_files import keep_findings, write_analysis
 from rashomon.cli.output.ci import (
     announce_exploration,
     campaign_name,
@@ -137,6 +138,7 @@ def explore_real(
                     remote,
                     preliminary,
                     began,
+                    keep_findings=partial(keep_findings, search, directory),
                 )
                 if failures := runner.run():
                     out.print(

@@ -8,11 +8,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.cli.output.real_findings import repeat_command
+from rashomon.cli.output.real_progress import headline_of
 from rashomon.common.echo import warn
 from rashomon.common.errors import BadInput
 from rashomon.common.files import write_atomically
 from rashomon.harness.report.job_summary import JobSummary
-from rashomon.search.analysis.summary import SearchSummary
+from rashomon.search.analysis.summary import SearchSummary, summarize_state
+from rashomon.search.real.saved_runs import KEPT_RUNS
 from rashomon.search.real.search import Search
 
 
@@ -22,6 +24,22 @@ class WrittenAnalysis(NamedTuple):
     markdown: JobSummary
     levels: Sequence[str] = ()
     """A sentence for each isolation level of an SQL cluster."""
+
+
+def keep_findings(search: Search, directory: Path) -> None:
+    """Add what explains the findings to the search, which may be killed before its end. A failure causes only a warning."""
+    from rashomon.search.analysis.analysis import analyze_search  # slow to import, and only needed for a finding
+    from rashomon.search.analysis.kept_runs import copy_runs
+
+    try:
+        for finding in search.state.real_findings.values():
+            finding.headline = headline_of(finding)
+        summary = summarize_state(search.state, dict(enumerate(subject.name for subject in search.subjects)))
+        best_runs = (run for item in summary.findings.values() for run in (item.saved.folder, item.examples[0][0]))
+        if not all((directory / KEPT_RUNS / Path(run).name).exists() for run in best_runs):
+            copy_runs(analyze_search(search, summary, directory))
+    except Exception as error:  # the search's verdict must not depend on the copies
+        warn(f"cannot copy the runs of the findings into {directory} ({error})")
 
 
 def write_analysis(

@@ -24,22 +24,28 @@ _UNREDACTED = shutil.ignore_patterns("crashes.tar.gz", "data", "traffic.pcap")
 
 def keep_runs(analysis: Analysis) -> None:
     """Copy the runs from which the findings are reported, and delete the other copies. Raises `OSError` or `BadInput`."""
+    used = copy_runs(analysis)
+    for copy in set(filter(is_run_directory, (analysis.directory / KEPT_RUNS).glob("*"))) - used:
+        shutil.rmtree(copy)
+
+
+def copy_runs(analysis: Analysis) -> set[Path]:
+    """Copy the runs from which the findings are reported, and return the copies. Raises `OSError` or `BadInput`."""
     reject_links(analysis.directory)
     kept = analysis.directory / KEPT_RUNS
-    unused = set(filter(is_run_directory, kept.glob("*")))
+    used = set()
     for finding in analysis.findings:
         # Today's files are not those of a finding from before a change.
         files = () if finding.summary.index is None else analysis.system_of(finding).setup.files
         proof = finding.proof and finding.proof.result.directory
         for run in filter(None, [proof, find_run(analysis.directory, finding.summary.saved.folder)]):
             copy = kept / run.name
-            unused.discard(copy)
+            used.add(copy)
             if not copy.exists():
                 _copy_run(run, copy, files)
             if finding.campaign and (copy / "system").is_dir():
                 (copy / "system" / f"{finding.anchor}.yaml").write_text(f"{finding.campaign}\n", "utf-8")
-    for copy in unused:
-        shutil.rmtree(copy)
+    return used
 
 
 def _copy_run(run: Path, copy: Path, files: Sequence[NamedFile]) -> None:

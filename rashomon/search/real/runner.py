@@ -7,7 +7,7 @@ import math
 import secrets
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
 from contextvars import copy_context
@@ -107,6 +107,8 @@ class SearchRunner:
     """The cluster of the client's check, if it is still running."""
     began: float = field(default_factory=time.monotonic)
     """The start of the command."""
+    keep_findings: Callable[[], None] = field(kw_only=True)
+    """Copies the findings' runs into `directory`. It is called before a saved state refers to a new run."""
 
     def __post_init__(self) -> None:
         self._time = TimeLimit(self.budget.minutes, self.began)
@@ -435,6 +437,8 @@ class SearchRunner:
         findings_before = len(search.state.findings)
         search.record(trial, outcome)
         search.repeats.regressions += comparison_trials(search, findings_before)
+        if has_evidence:
+            self.keep_findings()
         search.state.seconds = round(self._seconds_before + self._time.used_seconds, 3)
         self._save()
         self.display.outcome(trial, outcome, plan, max_clients)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -13,6 +14,7 @@ import pytest
 
 from tests.support import ROOT, journal_store
 from tests.support.trial import Trial
+from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -137,6 +139,27 @@ def test_a_bug_is_found_accepted_and_fixed_and_then_guards_pull_requests(tmp_pat
     project.shell("git revert --no-edit HEAD")
     assert "violation (expected: valid): A write was lost" in project.shell(check, code=1)
     assert "<failure" in (project.root / "results/regressions/junit.xml").read_text()
+
+
+def test_a_killed_search_keeps_the_explanation_of_its_finding(tmp_path):
+    project = Project(tmp_path)
+    (project.root / "ours.yaml").write_text(CAMPAIGN)
+    project.set("FORGETS_WRITES", True)
+
+    def has_finding():
+        states = project.root.glob("results/ours/*-explore/explore-real.json")
+        return any(json.loads(state.read_text())["findings"] for state in states)
+
+    command = [sys.executable, "-m", "rashomon", "explore", "ours.yaml", "--jobs", "1"]
+    with subprocess.Popen(command, cwd=project.root, env=project.environment) as search:
+        try:
+            wait_for(has_finding, 300)
+        finally:
+            search.kill()
+    project.set("FORGETS_WRITES", False)
+    project.night(runs=1, code=1)
+    summary = max(project.root.glob("results/ours/*-explore/summary.md")).read_text()
+    assert re.search(r"acknowledged the write of \d+", summary) and "kill n1" in summary
 
 
 def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tmp_path):
