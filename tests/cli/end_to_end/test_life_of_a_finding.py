@@ -163,10 +163,11 @@ def test_a_killed_search_keeps_the_explanation_of_its_finding(tmp_path):
 
 
 def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tmp_path):
-    """Commit 8, which Git tests first, does not start. Only the last commit has `findings/`."""
+    """Commit 8, which Git tests first, does not start. Only the last commit has the finding and the description."""
     project = Project(tmp_path)
     project.set("SHARE_OF_BUGGY_RUNS", 0.5)
     (project.root / "Makefile").write_text("all:\n")
+    (project.root / "store.yaml").unlink()
     project.commit("the release")
     project.shell("git tag v1.0")
     source = (project.root / "store.py").read_text()
@@ -174,15 +175,17 @@ def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tm
         (project.root / "store.py").write_text(f"{source}# {number}\n" if number != 8 else "import missing\n")
         project.set("FORGETS_WRITES", number >= 4)
         if number == 16:
+            (project.root / "store.yaml").write_text(DESCRIPTION)
             (project.root / "findings").mkdir()
             (project.root / "findings/lost-write.yaml").write_text(FINDING)
         project.commit(f"change {number}")
 
     (recipe,) = re.findall(r"```shell\n([^`]*git bisect run[^`]*)```", PAGE)
+    (project.root / "Makefile").write_text("uncommitted:\n")
     output = project.shell(recipe)
 
     guilty = project.shell("git rev-parse ':/change 4'").strip()
     assert f"{guilty} is the first bad commit" in output
     bad_commits = [step for step in output.split("running ") if "Exit code 1" in step]
     assert any(step.count("regressions 1/1") > 1 for step in bad_commits), "the bug showed in every run"
-    assert project.shell("git status --short && git log -1 --format=%s") == "change 16\n"
+    assert project.shell("git status --short && git log -1 --format=%s") == " M Makefile\nchange 16\n"

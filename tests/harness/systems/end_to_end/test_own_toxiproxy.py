@@ -133,6 +133,26 @@ def test_init_describes_the_store_and_a_search_finds_its_stale_read(store):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_the_workflow_of_the_manual_passes_a_pull_request_and_finds_the_second_bug_at_night(store):
+    steps = chapter("start-the-cluster") + chapter("fix-the-bug") + chapter("search-and-ci")[:1]
+    paste([step for step in steps if step.commands.startswith(("rashomon init", "sed"))])
+    (workflow,) = re.findall(r"(?s)```yaml\n(name: Fault.*?)```", (DOCS / "how-to/use-in-ci.md").read_text("utf-8"))
+    command_by_name = {
+        step.get("name"): step.get("run") for step in yaml.safe_load(workflow)["jobs"]["rashomon"]["steps"]
+    }
+
+    def run(commands):
+        return subprocess.run(["bash", "-ec", commands], env=activated_environment(), check=False).returncode
+
+    for name in ("Show what works here", "Build the system", "Run the campaign", "Run the tests"):
+        assert run(command_by_name[name]) == 0, name
+    assert run(f"{command_by_name['Explore']} --runs 3") == 1
+    (finding,) = Path().glob("results/*/*-explore/finding-1.yaml")
+    assert "power loss" in yaml.safe_load(finding.read_text())["symptoms"][0]["faults"]
+
+
+@pytest.mark.long
 def test_faults_reach_the_links_of_a_proxy_that_all_callers_share(store):
     use_one_proxy_for_each_replica()
     latency = {"latency": {"target": "n2", "at_seconds": [0.5], "for_seconds": 1}}
