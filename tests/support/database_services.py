@@ -34,7 +34,7 @@ def database_service(name: str, directory: Path) -> dict[str, Any]:
     """Return the service `postgresql` or `mariadb`. Its password is in a file, and even local clients need it."""
     (directory / "password").write_text(f"{PASSWORD}\n")
     if name == "postgresql":
-        service = {"image": shop_image("POSTGRES_IMAGE", "postgres:15"), "command": ["postgres"], "volumes": []}
+        service = {"image": shop_image("POSTGRES_IMAGE", "postgres:19"), "command": ["postgres"], "volumes": []}
         service["environment"] = {
             "POSTGRES_PASSWORD_FILE": "/run/secrets/password",
             "POSTGRES_INITDB_ARGS": "--no-sync --auth=scram-sha-256",

@@ -32,13 +32,13 @@ services:
       db: {condition: service_healthy}
 
   db:
-    image: ${POSTGRES_IMAGE:-postgres:15}
+    image: ${POSTGRES_IMAGE:-postgres:19}
     restart: unless-stopped
     environment:
       POSTGRES_USER: shop
       POSTGRES_PASSWORD: secret
     volumes:
-      - orders:/var/lib/postgresql/data
+      - orders:/var/lib/postgresql
       - ./schema.sql:/docker-entrypoint-initdb.d/schema.sql:ro
     healthcheck:
       test: [CMD, pg_isready, --host, 127.0.0.1, --username, shop]
@@ -46,8 +46,9 @@ services:
       start_period: 60s
 
   cache:
-    image: ${REDIS_IMAGE:-redis:7}
+    image: ${REDIS_IMAGE:-redis:8}
     restart: unless-stopped
+    volumes: [/data]
     healthcheck:
       test: [CMD, redis-cli, ping]
       interval: 2s

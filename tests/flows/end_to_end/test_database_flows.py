@@ -43,7 +43,7 @@ def write_project(trial, source, flow, fixed, observe=None):
     }
     services = {
         "api": {**api, "deploy": {"replicas": 2 if flow == "local locks" else 1}},
-        "cache": {"image": shop_image("REDIS_IMAGE", "redis:7")},
+        "cache": {"image": shop_image("REDIS_IMAGE", "redis:8")},
         database: database_service(database, trial.folder),
     }
     if flow in ("exports", "mails"):

@@ -58,12 +58,12 @@ def described(directory):
             "depends_on": {"db": {"condition": "service_healthy"}},
         },
         "db": {
-            "image": shop_image("POSTGRES_IMAGE", "postgres:15"),
+            "image": shop_image("POSTGRES_IMAGE", "postgres:19"),
             "environment": {"POSTGRES_PASSWORD": "secret"},
             "healthcheck": {"test": "pg_isready --host 127.0.0.1", "interval": "2s", "start_period": "60s"},
         },
         "cache": {
-            "image": shop_image("REDIS_IMAGE", "redis:7"),
+            "image": shop_image("REDIS_IMAGE", "redis:8"),
             "command": ["redis-server", "--port", "6380", "--requirepass", PASSWORD],
         },
         "mongo": idle,

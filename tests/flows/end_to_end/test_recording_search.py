@@ -73,7 +73,7 @@ def write_market(trial, modes="", entries=(*ANN, *BOB), database="postgresql", e
     api["environment"] = {"MODES": modes, "DATABASE": database, "DB_PASSWORD": PASSWORD, "FIRST_LOGIN": USER_PASSWORD}
     api["restart"] = "on-failure"  # until the database is ready
     api["volumes"].append("./receipts:/receipts")
-    cache = {"image": shop_image("REDIS_IMAGE", "redis:7")}
+    cache = {"image": shop_image("REDIS_IMAGE", "redis:8")}
     project = {"services": {"api": api, "cache": cache, database: database_service(database, trial.folder)}}
     if external:
         api["volumes"].append(f"{external}:/archive")
@@ -161,7 +161,7 @@ def archive():
 
     def execute(script):
         options = ["--rm", "--network=none", f"--volume={name}:/archive", "--workdir=/archive", "--entrypoint=sh"]
-        command = ["docker", "run", *options, shop_image("REDIS_IMAGE", "redis:7"), "-c", script]
+        command = ["docker", "run", *options, shop_image("REDIS_IMAGE", "redis:8"), "-c", script]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout
 
     execute("echo first >first")

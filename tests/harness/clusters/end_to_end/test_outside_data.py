@@ -99,7 +99,7 @@ def outside_server(service, port, *is_ready):
 
 @pytest.fixture
 def redis():
-    with outside_server({"image": shop_image("REDIS_IMAGE", "redis:7")}, 6379, "redis-cli", "ping") as server:
+    with outside_server({"image": shop_image("REDIS_IMAGE", "redis:8")}, 6379, "redis-cli", "ping") as server:
         yield server
 
 
@@ -117,7 +117,7 @@ def postgres(directory):
         "CREATE TABLE notes (id serial PRIMARY KEY); INSERT INTO notes DEFAULT VALUES;"
     )
     return {
-        "image": shop_image("POSTGRES_IMAGE", "postgres:15"),
+        "image": shop_image("POSTGRES_IMAGE", "postgres:19"),
         "environment": {"POSTGRES_PASSWORD": PASSWORD, "POSTGRES_INITDB_ARGS": "--no-sync"},
         "volumes": [f"{directory}/schema.sql:/docker-entrypoint-initdb.d/schema.sql:ro"],
         "healthcheck": {"test": "pg_isready --host 127.0.0.1", "interval": "1s", "start_period": "60s"},
@@ -242,7 +242,7 @@ def test_a_recorded_request_that_uses_an_allowed_host_is_not_valid(tmp_path, red
 
 def test_another_host_is_reachable_only_if_it_is_listed(tmp_path):
     server = python("-c", "import time; time.sleep(300)")
-    store = {"image": shop_image("REDIS_IMAGE", "redis:7"), "command": ["--port", "7000"]}
+    store = {"image": shop_image("REDIS_IMAGE", "redis:8"), "command": ["--port", "7000"]}
     with (
         outside_server(server, 8000, "true") as web,
         outside_server(store, 7000, "redis-cli", "-p", "7000", "ping") as redis,
