@@ -225,13 +225,13 @@ def test_repeats_without_a_finding_are_rejected(staged):
     assert check("--repeats", "3").exit_code == 3
 
 
-@pytest.mark.parametrize("recurrence", [None, FINDING["recurrence"]])
-def test_a_case_does_not_pass_with_a_part_of_its_runs(staged, monkeypatch, recurrence):
-    staged.add("a", "valid", expect="valid", recurrence=recurrence)
+def test_a_finding_with_too_few_repeats_is_unknown_in_every_output(staged, monkeypatch):
+    staged.add("a", "valid")
     monkeypatch.setattr(time, "monotonic", lambda: 100 * len(staged.cases))
-    done = run("findings/", "--minutes", "1", "--json")
+    done = check("--minutes", "1", "--json")
     assert (done.exit_code, json.loads(done.stdout)["verdict"], staged.order) == (2, "unknown", "a")
-    assert "only 1 of" in Path("results/regressions/junit.xml").read_text()
+    for name in ("junit.xml", "summary.md"):
+        assert "only 1 of 6 conclusive repeats" in Path("results/regressions", name).read_text()
 
 
 @pytest.mark.parametrize("expect", ["valid", None])

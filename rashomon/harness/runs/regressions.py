@@ -69,30 +69,30 @@ class RepeatedCase:
             self.conclusive.append(run)
 
     @property
-    def has_enough_runs(self) -> bool:
-        return len(self.conclusive) >= self.repeats if self.repeats else len(self.runs) >= len(self.seeds)
+    def lacks_repeats(self) -> bool:
+        return not self.decisive and len(self.conclusive) < self.repeats
 
     @property
     def is_finished(self) -> bool:
-        return bool(self.decisive) or self.has_enough_runs or len(self.runs) >= self.attempts
+        may_continue = self.lacks_repeats if self.repeats else not self.decisive
+        return not may_continue or len(self.runs) >= self.attempts
 
     def describe_count(self) -> str:
-        if self.repeats:
-            return f"{len(self.conclusive)} of {counted(self.repeats, 'conclusive repeat')}"
-        return f"{len(self.runs)} of {counted(len(self.seeds), 'seed')}"
+        return f"{len(self.conclusive)} of {counted(self.repeats, 'conclusive repeat')}"
 
     def representative(self) -> RunResult:
         """Return the run that stands for all runs of the case."""
         run = self.decisive or (self.conclusive or self.runs)[-1]
-        if self.decisive or self.has_enough_runs or run.verdict != "valid" or not run.as_expected:
+        if not (self.lacks_repeats and run.verdict == "valid" and run.as_expected):
             return run
         if len(self.runs) >= self.attempts:
             doubt = next(other.reason for other in reversed(self.runs) if other not in self.conclusive)
-            cause = f"because the other runs were inconclusive: {doubt}"
+            cause = f"the other runs were inconclusive: {doubt}"
         else:
-            fewer = ", or ask for fewer with --repeats" if self.repeats else ""
-            cause = f"because the time ended: raise --minutes{fewer}"
-        return replace(run, verdict="unknown", reason=f"only {self.describe_count()} ran, {cause}", as_expected=False)
+            cause = "the command ended early: raise --minutes, or ask for fewer with --repeats"
+        return replace(
+            run, verdict="unknown", reason=f"only {self.describe_count()} ran, because {cause}", as_expected=False
+        )
 
 
 def _with_wider_points(case: RunSpec) -> RunSpec:

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 import rashomon
 from rashomon.cli.main import main
 from rashomon.cli.output.ci import forget_removed_explorations
+from rashomon.harness.report.junit import entries_of
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.run import _Run
 
@@ -126,7 +127,8 @@ def test_a_search_removes_only_the_entries_of_its_own_kind(spared):
     CliRunner().invoke(main, ["explore", "ours.yaml", "--runs", "1", "--jobs", "1"])
     searched = len(problems()) - 3
     assert searched > 0
-    forget_removed_explorations("nightly", ["another case"], None, Path("results"), spared)
+    with entries_of(Path("ours.yaml")):
+        forget_removed_explorations("nightly", ["another case"], None, Path("results"), spared)
     assert len(problems()) == 3 + (searched if spared == "explore.json" else 0)
 
 
@@ -150,6 +152,7 @@ def test_a_search_for_a_violation_is_one_test_case():
     assert command() == 1 and [*map(bool, problems())] == [True]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mistake", ["expect: violation", "replikas: 3"], ids=["fails", "is invalid"])
 def test_files_with_the_same_campaign_name_keep_their_entries(mistake):
     Path("other").mkdir()
