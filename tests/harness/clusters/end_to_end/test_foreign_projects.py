@@ -46,14 +46,14 @@ def test_an_installed_package_keeps_the_project_of_the_current_directory(users_f
     assert detached.down("docker") == ["no docker cluster is up"]
     with pytest.raises(ClusterError, match="cannot find Rashomon's own"):
         detached.up("docker", 3, "raft")
-    assert (contents(), records()) == (DATA, [])
+    assert (contents(), list(records())) == (DATA, [])
 
 
 def test_a_project_with_other_containers_is_neither_joined_nor_removed(users_file):
     for command in (lambda: detached.up("docker", 3, "raft"), lambda: compose.down(PROJECT)):
         with pytest.raises(ClusterError, match=r"not Rashomon's \(db\)"):
             command()
-    assert (contents(), records()) == (DATA, [])
+    assert (contents(), list(records())) == (DATA, [])
 
 
 def test_the_volumes_of_a_stopped_project_outlive_a_cluster_of_the_same_name(users_file):
