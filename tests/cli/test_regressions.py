@@ -236,7 +236,7 @@ def test_a_finding_with_too_few_repeats_is_unknown_in_every_output(staged, monke
 
 @pytest.mark.parametrize("expect", ["valid", None])
 def test_a_finding_that_expects_valid_gets_its_repeats_without_the_flag(staged, expect):
-    staged.add("a", "valid", expect=expect, until_violation=None)
+    staged.add("a", "valid", expect=expect, until_violation=None, symptoms=[{"faults": ["crash"]}])
     assert (run("findings/a.yaml").exit_code, len(staged.cases)) == (0, 6)
 
 

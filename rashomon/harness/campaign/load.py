@@ -232,10 +232,13 @@ def describes_system(path: Path) -> bool:
 
 
 def is_regression_test(path: Path) -> bool:
-    """Return whether the file is a saved finding that has been changed to expect `valid`."""
+    """Return whether the file is a saved finding that depends on timing, and has been changed to expect `valid`.
+
+    The finding of a flow has no `symptoms`. It forces the order of its requests, and repeats them within one run.
+    """
     with suppress(BadInput):  # loading reports it
         data = _read_campaign_or_system(path) if path.is_file() else {}
-        return is_saved_finding(data) and data.get("expect", "valid") == "valid"
+        return is_saved_finding(data) and "symptoms" in data and data.get("expect", "valid") == "valid"
     return False
 
 
