@@ -180,6 +180,7 @@ def test_a_crash_point_that_a_fix_has_renamed_is_tried_after_any_call(staged):
     assert points == [["rename a to b after write a"], ["rename a to b"]]
 
 
+@pytest.mark.slow
 def test_the_output_names_the_tested_description(staged, monkeypatch):
     Path("store.yaml").write_text(f"run: exec true\n{HTTP}")
     staged.add("a", "valid", systems="../../../store.yaml")
@@ -215,6 +216,7 @@ def test_the_repeat_that_exceeds_the_time_is_the_last(staged, monkeypatch, last,
         (["--seed", "3"], "no fault", 1, 2),
     ],
 )
+@pytest.mark.slow
 def test_the_user_can_ask_for_another_number_of_conclusive_repeats(staged, options, outcome, runs, code):
     staged.add("a", outcome)
     assert (check(*options).exit_code, len(staged.cases)) == (code, runs)
@@ -235,6 +237,7 @@ def test_a_finding_with_too_few_repeats_is_unknown_in_every_output(staged, monke
 
 
 @pytest.mark.parametrize("expect", ["valid", None])
+@pytest.mark.slow
 def test_a_finding_that_expects_valid_gets_its_repeats_without_the_flag(staged, expect):
     staged.add("a", "valid", expect=expect, until_violation=None, symptoms=[{"faults": ["crash"]}])
     assert (run("findings/a.yaml").exit_code, len(staged.cases)) == (0, 6)
@@ -262,6 +265,7 @@ def test_a_removed_finding_leaves_the_junit_file(staged):
     assert (check().exit_code, junit_outcomes()) == (0, {"findings/b.yaml": "system-out"})
 
 
+@pytest.mark.slow
 def test_findings_that_are_checked_one_by_one_keep_their_entries(staged):
     staged.add("a", "violation")
     staged.add("b", "valid")
