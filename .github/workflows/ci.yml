@@ -23,7 +23,7 @@ env:
 
 jobs:
   fast:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 20
     strategy:
       fail-fast: false
@@ -41,8 +41,8 @@ jobs:
       - run: make test
 
   test:
-    # The image comes with Python 3.12, Docker, Compose and Chromium.
-    runs-on: ubuntu-24.04
+    # The image comes with Python 3.14, Docker, Compose and Chromium.
+    runs-on: ubuntu-26.04
     timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 360 || 30 }}
     env:
       # With an explicit image, scripts/build-images fails instead of substituting the embedded proxy.
@@ -54,7 +54,7 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # a test replays the runs of the last release
 
-      # Replicas get network namespaces, and one test creates them as an ordinary user. Ubuntu 24.04 forbids that by default.
+      # Replicas get network namespaces, and one test creates them as an ordinary user. Ubuntu forbids that by default.
       - name: Allow unprivileged user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
