@@ -213,6 +213,11 @@ def read_document(
     """Read a YAML file, and parse it with `kind`. The other parameters are those of `Document`. Raises
     `BadInput` if the file is unreadable or invalid.
     """
+    return kind(path, read_yaml_text(path), number_keys, max_items)
+
+
+def read_yaml_text(path: Path) -> str:
+    """Return the text for a `Document`. Raises `BadInput` if the file is unreadable or too large."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
@@ -220,7 +225,7 @@ def read_document(
             raise BadInput(
                 f"{path}: is larger than {MAX_FILE_BYTES // 2**20} MB, the limit for a YAML file: is it the right file?"
             )
-        return kind(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, max_items)
+        return re.sub(r"\r\n?", "\n", data.decode("utf-8"))
     except FileNotFoundError:
         # The path may be a database URL that was given instead of a campaign.
         raise BadInput(f"{redact_input(str(path))}: there is no such file") from None

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from functools import lru_cache
+from functools import cache
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import yaml
 from pydantic import ConfigDict, Field, TypeAdapter, ValidationError, model_serializer, model_validator
 
-from rashomon.common.yaml_document import validation_error
+from rashomon.common.errors import BadInput
+from rashomon.common.yaml_document import Document, read_yaml_text, validation_error
 from rashomon.faults.traits import LossEvent
 from rashomon.harness.spec.base import Spec
 
@@ -121,12 +122,10 @@ class AcceptEntry(Spec):
             return self
         path = directory / self.finding
         try:
-            return self.model_copy(update={"symptoms": _symptoms_in(path.read_bytes())})
-        except OSError as error:
-            problem = (
-                f"cannot read the accepted finding {path} ({error.strerror}): correct the path, or remove the entry"
-            )
-        except (yaml.YAMLError, LookupError, TypeError, ValidationError):
+            return self.model_copy(update={"symptoms": _symptoms_in(path, read_yaml_text(path))})
+        except BadInput as error:
+            problem = f"cannot read the accepted finding {error}"
+        except (LookupError, TypeError, ValidationError):
             problem = (
                 f"the accepted finding {path} has no valid `symptoms`: use a file finding-N.yaml that `rashomon explore` has "
                 "saved for real replicas. If an earlier release saved it, search again"
@@ -134,11 +133,10 @@ class AcceptEntry(Spec):
         raise validation_error(problem, "accept")
 
 
-@lru_cache(maxsize=64)  # a search loads hundreds of campaigns
-def _symptoms_in(campaign: bytes) -> list[Symptom]:
-    return TypeAdapter(Annotated[list[Symptom], Field(min_length=1)]).validate_python(
-        yaml.safe_load(campaign)["symptoms"]
-    )
+@cache  # a command can load hundreds of campaigns, each of which accepts all findings
+def _symptoms_in(path: Path, text: str) -> list[Symptom]:
+    symptoms = Document(path, text).data["symptoms"]
+    return TypeAdapter(Annotated[list[Symptom], Field(min_length=1)]).validate_python(symptoms)
 
 
 def accept_line(entries: Iterable[Mapping[str, object]]) -> str:

@@ -7,6 +7,7 @@ import shutil
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -23,6 +24,7 @@ from rashomon.checking.checkers.run.conditions import (
 from rashomon.checking.checkers.run.final_reads import LAST_ROUND, STOPPED_WAITING
 from rashomon.checking.history.events import FINAL_READS
 from rashomon.cli.main import main
+from rashomon.common import yaml_document
 from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options, checker_names, checkers_of_values, make_checkers
 from rashomon.harness.campaign.load import load_campaign
@@ -32,7 +34,7 @@ from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.symptoms import covers
 from rashomon.harness.runs.run import _Run
-from rashomon.harness.spec.accept import Symptom
+from rashomon.harness.spec.accept import AcceptEntry, Symptom
 from tests.harness.diagnosis.test_acceptance import case_of, kill, nanoseconds, operation, read, statuses, write
 from tests.support.search_runs import STORE
 
@@ -194,12 +196,15 @@ def test_a_replica_that_stays_behind_is_accepted(data_seen, verdict):
     [
         (None, "cannot read the accepted finding"),
         ("systems: raft", "no valid `symptoms`"),
-        ("[", "no valid `symptoms`"),
+        ("symptoms:\n- anomaly: stale read\n\tworkload: set", "bug.yaml:3: not valid YAML"),
+        ("[" * 5000, "nested too deeply"),
+        ("#" * 20_000, "is larger than"),
     ],
-    ids=["missing", "ordinary campaign", "no YAML"],
+    ids=["missing", "ordinary campaign", "no YAML", "deep nesting", "too large"],
 )
 @pytest.mark.parametrize("place", ["store.yaml", "plan.yaml"])
-def test_a_file_that_is_no_finding_is_rejected(tmp_path, place, text, problem):
+def test_a_file_that_is_no_finding_is_rejected(tmp_path, monkeypatch, place, text, problem):
+    monkeypatch.setattr(yaml_document, "MAX_FILE_BYTES", 10_000)
     shutil.copytree(STORE.parent, tmp_path, dirs_exist_ok=True)
     (tmp_path / "plan.yaml").write_text("systems: store.yaml\n")
     with (tmp_path / place).open("a") as file:
@@ -208,6 +213,19 @@ def test_a_file_that_is_no_finding_is_rejected(tmp_path, place, text, problem):
         (tmp_path / "bug.yaml").write_text(text)
     with pytest.raises(BadInput, match=problem):
         load_campaign(tmp_path / "plan.yaml")
+
+
+@pytest.mark.slow
+def test_each_accepted_file_is_parsed_once_until_it_changes(tmp_path, monkeypatch):
+    entries = [AcceptEntry(finding=f"{number}.yaml", reason="Known.") for number in range(100)]
+    for entry in entries:
+        (tmp_path / entry.finding).write_text(f"symptoms: [{json.dumps(LOSS)}]\nseeds: {entry.finding[:-5]}")
+    parse = Mock(wraps=yaml_document.Document)
+    monkeypatch.setattr("rashomon.harness.spec.accept.Document", parse)
+    assert all(entry.with_symptoms(tmp_path).symptoms == [Symptom(**LOSS)] for entry in 2 * entries)
+    assert parse.call_count == len(entries)
+    (tmp_path / "0.yaml").write_text(json.dumps({"symptoms": [STALE]}))
+    assert entries[0].with_symptoms(tmp_path).symptoms == [Symptom(**STALE)]
 
 
 @pytest.mark.long
