@@ -128,6 +128,8 @@ class Damage:
     """The consistency model that the first finding contradicts, such as `linearizable`. Empty if it concerns none."""
     error: str = field(default="", compare=False)
     """If the first finding is a crash, how the replica ended, and the words of its error that are the same in every run."""
+    cause_rules: list[str] = field(default_factory=list, compare=False)
+    """The values of `Symptom.cause_rule` among the findings. Empty in earlier versions."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -17,6 +17,8 @@ class FindingCause:
     """The replicas concerned. For a missed write, these are the one that took the write, and then the one that lacked it."""
     evidence: str = ""
     """What shows the cause: `path`, `timeline`, `failed start`, `step` or `scene`."""
+    rule: str = field(default="", compare=False)
+    """The rule that has found the cause, such as `took over`. It tells apart the causes without a `kind`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,8 +54,9 @@ class AcceptedDamage:
     count: int = 0
     """The number of writes, deletes, reads or findings."""
     were_all_down: bool = False
-    """For an entry that names a finding's file, this field and the next two are those of the matched `Damage`."""
+    """For an entry that names a finding's file, this field and the following ones are those of the matched `Symptom`."""
     cause: str = ""
+    cause_rule: str = ""
     error: str = ""
 
 

@@ -135,6 +135,8 @@ class MessageExplanation:
     """The kind of `cause`, as in `FindingCause.kind`."""
     cause_replicas: list[str] = field(default_factory=list)
     """The replicas that `cause` concerns, as in `FindingCause.replicas`."""
+    cause_rule: str = field(default="", compare=False)
+    """The rule that has found `cause`, as in `FindingCause.rule`."""
 
     @property
     def replaces_proof(self) -> bool:

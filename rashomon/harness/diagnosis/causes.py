@@ -7,7 +7,8 @@ timeline shows less, so it is consulted only if the value could not be followed.
 A fault that was merely active is no cause. A rule must show that a replica could not have had the write, or that the
 leadership changed between the checker's own write and read.
 
-For maintainers: to add a cause, write its rule, and insert it into `RULES`. Every output then shows it.
+For maintainers: to add a cause, write its rule, and insert it into `RULES`. Every output then shows it. Do not rename
+a rule, because saved findings name their causes by it.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from rashomon.checking.history.formats.jepsen import is_transaction
 from rashomon.checking.history.functions import DELETE
 from rashomon.checking.history.operations import HistoryOperation
 from rashomon.harness.diagnosis.explanation import path_rules
-from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG, FoundCause
+from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG, FoundCause, first_cause
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.diagnosis.timeline import Takeover, Timeline
 
@@ -175,4 +176,4 @@ RULES: list[tuple[type, Callable[[Any], FoundCause | None]]] = [
 
 
 def find_cause(evidence: WritePath | TimedProof) -> FoundCause | None:
-    return next(filter(None, (rule(evidence) for needed, rule in RULES if isinstance(evidence, needed))), None)
+    return first_cause((rule for needed, rule in RULES if isinstance(evidence, needed)), evidence)

@@ -79,6 +79,7 @@ from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, kind
 from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose, shows_damage
+from rashomon.harness.diagnosis.symptoms import cause_rule_of
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
@@ -433,7 +434,11 @@ def find_damage(
         if diagnosis.is_effect:
             continue
         if first := damage_by_key.get(key):
-            damage_by_key[key] = replace(first, behaviors=needed_by_all([first.behaviors, diagnosis.behaviors]))
+            damage_by_key[key] = replace(
+                first,
+                behaviors=needed_by_all([first.behaviors, diagnosis.behaviors]),
+                cause_rules=sorted({*first.cause_rules, cause_rule_of(diagnosis)}),
+            )
             continue
         faults = [fault for fault in injections if fault.number in diagnosis.fault_numbers]
         needs_wait = diagnosis.guarantee in (WRITES_KEPT, DELETES_KEPT) or check.checker == Conditions.name
@@ -451,6 +456,7 @@ def find_damage(
             behaviors=diagnosis.behaviors,
             model=decided_model(check) if contradicts_model else "",
             error=diagnosis.error,
+            cause_rules=[cause_rule_of(diagnosis)],
         )
     return sorted(damage_by_key.values(), key=lambda damage: (severity_rank(damage.guarantee), damage.finding))
 

@@ -158,7 +158,11 @@ class _Diagnoser:
             if found is None:
                 return None
             return FindingCause(
-                phrase=found.phrase, kind=found.kind, replicas=list(found.replicas), evidence="timeline"
+                phrase=found.phrase,
+                kind=found.kind,
+                replicas=list(found.replicas),
+                evidence="timeline",
+                rule=found.rule,
             )
         # For a stale read, it does not matter why the write had not reached the replica. For a loss, only that matters.
         kind = explanation.cause_kind
@@ -172,7 +176,13 @@ class _Diagnoser:
         elif kind == NOT_RECEIVED:
             kind = ""
         evidence = "failed start" if finding.replica_exit else "path"
-        return FindingCause(phrase=phrase, kind=kind, replicas=explanation.cause_replicas, evidence=evidence)
+        return FindingCause(
+            phrase=phrase,
+            kind=kind,
+            replicas=explanation.cause_replicas,
+            evidence=evidence,
+            rule=explanation.cause_rule,
+        )
 
     def _may_be_stale_at_first(self, finding: Finding, has_faults: bool) -> bool:
         """Return whether the proof of a loss ends with a read that may only have been stale.

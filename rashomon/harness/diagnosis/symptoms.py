@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from rashomon.checking.checkers.diagnosis import Diagnosis
 from rashomon.checking.checkers.guarantees import REPLICAS_RECOVER
-from rashomon.checking.history.scenes import SCENE_CAUSE
 from rashomon.harness.diagnosis.explanation.path_cause import PLACE_MARK
 from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
 from rashomon.harness.run_result import Damage
 from rashomon.harness.spec.accept import Symptom
 
 _FAILOVER_KINDS = frozenset({NETWORK, PAUSE, CRASH, RESTART, MEMBERSHIP})
+_NO_CAUSE = "none"
 
 
-def effects_of(damage: Damage | Symptom) -> frozenset[str]:
-    """Return how the faults behind the damage act.
+def effects_of(damage: Damage) -> frozenset[str]:
+    """Return how the faults behind the damage act, for the groups of a search.
 
     A partition, a pause and a crash all cause a failover, but only a stop of all replicas tests what they have stored.
     """
@@ -38,7 +40,19 @@ def is_same_cause(first: str, second: str) -> bool:
     return first == second or first == second.partition(PLACE_MARK)[0] or second == first.partition(PLACE_MARK)[0]
 
 
-def symptom_of(damage: Damage | Diagnosis, cause: str, workload: str) -> Symptom:
+def cause_rule_of(diagnosis: Diagnosis) -> str:
+    """Return the `Symptom.cause_rule` of a finding. Several rules can find one kind of cause, so the kind decides alone."""
+    cause = diagnosis.cause
+    if cause and cause.kind:
+        return ""
+    return (cause and cause.rule) or _NO_CAUSE
+
+
+def all_cause_rules(damage: Iterable[Damage]) -> list[str]:
+    return sorted({rule for item in damage for rule in item.cause_rules})
+
+
+def symptom_of(damage: Damage | Diagnosis, cause: str, cause_rule: str, workload: str) -> Symptom:
     return Symptom(
         guarantee=damage.guarantee,
         anomaly=damage.anomaly,
@@ -46,18 +60,18 @@ def symptom_of(damage: Damage | Diagnosis, cause: str, workload: str) -> Symptom
         faults=damage.faults,
         were_all_down=damage.were_all_down,
         cause=cause,
+        cause_rule=cause_rule,
         error=damage.error,
     )
 
 
 def covers(known: Symptom, seen: Symptom) -> bool:
-    """Return whether `seen` may be the `known` bug again.
+    """Return whether `seen` cannot be told from the `known` bug.
 
-    A search also groups damage that needs fewer faults, or that adds a cause. Such damage may be a second bug, so it is not
-    covered. Many runs show no cause, but a scene always does.
+    A search also groups damage under similar faults, or without a cause. Such damage may be a second bug, so it is not covered.
     """
-    needed = effects_of(known)
-    has_same_trigger = needed <= effects_of(seen) if needed else known.workload == seen.workload
-    lacks_cause = not (seen.cause or known.cause.startswith(SCENE_CAUSE))
-    has_same_cause = known.error == seen.error and (lacks_cause or is_same_cause(known.cause, seen.cause))
+    has_same_faults = ({*known.faults}, known.were_all_down) == ({*seen.faults}, seen.were_all_down)
+    has_same_trigger = has_same_faults and (bool(known.faults) or known.workload == seen.workload)
+    has_same_rule = known.cause_rule in ("", seen.cause_rule)  # earlier versions stored no rule
+    has_same_cause = is_same_cause(known.cause, seen.cause) and has_same_rule and known.error == seen.error
     return kind_of(known) == kind_of(seen) and has_same_trigger and has_same_cause

@@ -20,9 +20,10 @@ from rashomon.checking.history.validate import validate
 from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options, for_interrupted_run, make_checkers
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
-from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
-from rashomon.harness.diagnosis.facts import map_findings, with_facts
+from rashomon.harness.diagnosis.acceptance.known_findings import StoredKnownFindings
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.earlier_formats import translate_event
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
 from rashomon.harness.runs.results import saved_statuses
 from rashomon.harness.spec.run import RunSpec
@@ -80,8 +81,8 @@ def check_run(
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
     if consistency is not None:
         checkers = [Consistency(consistency), *(checker for checker in checkers if isinstance(checker, ClientErrors))]
-    acceptance = KnownFindings(
-        spec, events, partial(saved_statuses, directory), partial(_with_stored_causes, directory)
+    acceptance = StoredKnownFindings(
+        spec, events, partial(saved_statuses, directory), partial(_stored_results, directory)
     )
     checks = acceptance.check(checkers, options)
     results = _with_circumstances(checks, circumstances)
@@ -93,12 +94,10 @@ def check_run(
     return with_facts(results)
 
 
-def _with_stored_causes(directory: Path, checks: Sequence[CheckResult]) -> list[CheckResult]:
-    """Return the checks with the findings as the run has explained them. The traffic that showed their causes is gone."""
+def _stored_results(directory: Path) -> RunResult:
     from rashomon.harness.report.run_directory import read_results  # slow to import
 
-    stored = {finding.sentence: finding for finding in read_results(directory, []).findings}
-    return map_findings(lambda finding: stored.get(finding.sentence, finding), checks)
+    return read_results(directory, [])
 
 
 def _with_circumstances(results: list[CheckResult], circumstances: Circumstances) -> list[CheckResult]:

@@ -325,7 +325,7 @@ class _Run:
         cluster = RecordedCluster(
             record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain, routers
         )
-        return explain_with_recording(checks, history, cluster)
+        return explain_with_recording(checks, history, cluster, explains_all=spec.accepts_findings)
 
     def _save_results(self) -> None:
         seconds = self.record.seconds

@@ -14,7 +14,7 @@ from pydantic import ConfigDict, Field, TypeAdapter, ValidationError, model_seri
 from rashomon.common.errors import BadInput
 from rashomon.common.yaml_document import Document, read_yaml_text, validation_error
 from rashomon.faults.traits import LossEvent
-from rashomon.harness.spec.base import Spec
+from rashomon.harness.spec.base import ExtensibleSpec, Spec
 
 FilePattern = Annotated[str, Field(pattern=r"^[^/]*[^/.][^/]*$")]
 """The name of a file, without its directory."""
@@ -28,8 +28,10 @@ _COMPANION_BY_SUBJECT = {
 }
 
 
-class Symptom(Spec):
+class Symptom(ExtensibleSpec):
     """One way in which a finding has shown itself. A search writes these facts into the finding's file."""
+
+    added = ("cause_rule",)
 
     guarantee: str = Field(description="The violated guarantee.")
     anomaly: str = Field(description="The name of the anomaly.")
@@ -37,6 +39,9 @@ class Symptom(Spec):
     faults: list[str] = Field(default=[], description="The kinds of fault that the proof can depend on.")
     were_all_down: bool = Field(default=False, description="Whether one of these faults stopped all replicas.")
     cause: str = Field(default="", description="The kind of cause, if the run has shown it.")
+    cause_rule: str = Field(
+        default="", description="Without a kind of cause, the rule that found the headline's cause, or `none`."
+    )
     error: str = Field(default="", description="For a crash, how the replica ended, and the words of its error.")
 
 

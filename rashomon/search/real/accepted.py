@@ -53,7 +53,7 @@ def note_accepted(state: SearchState, trial: Trial, outcome: RunOutcome) -> None
             sentence=f"`accept` no longer covers {describe_accepted(accepted)}.",
             folder=outcome.folder,
             best=Version(choice=trial.choice),
-            sightings=[Damage(anomaly=anomaly, **facts)],
+            sightings=[Damage(anomaly=anomaly, cause_rules=[accepted.cause_rule], **facts)],
             behaviors=[accepted.behavior],
         )
         same = [known for known in state.accepted_findings if _kind_of(known) == _kind_of(finding)]

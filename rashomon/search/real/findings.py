@@ -15,7 +15,7 @@ from rashomon.checking.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.checking.history.counts import Counts
 from rashomon.common.fault_catalog import fault_traits
 from rashomon.harness.diagnosis.acceptance.entries import needed_by_all
-from rashomon.harness.diagnosis.symptoms import effects_of, is_same_cause, kind_of
+from rashomon.harness.diagnosis.symptoms import all_cause_rules, effects_of, is_same_cause, kind_of
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.run_result import Damage
 from rashomon.harness.workloads import WORKLOADS
@@ -256,7 +256,8 @@ def _summarize(finding: RealFinding, members: Sightings) -> None:
     finding.sightings = []
     for member in confirmed:
         if (damage := replace(member.damage, finding=0)) not in finding.sightings:
-            finding.sightings.append(damage)
+            same = [other.damage for other in confirmed if replace(other.damage, finding=0) == damage]
+            finding.sightings.append(replace(damage, cause_rules=all_cause_rules(same)))
     finding.anomalies = list(dict.fromkeys(damage.anomaly for damage in sorted(finding.sightings, key=rank_of)))
     finding.accompanying = sorted(tolerated - {*finding.anomalies})
     causes = (damage.cause for damage in finding.sightings if damage.guarantee == finding.guarantee)

@@ -14,6 +14,7 @@ from operator import attrgetter
 from rashomon.checking.history.counts import Counts
 from rashomon.checking.history.operations import grouped
 from rashomon.harness.diagnosis.acceptance.entries import add_up, needed_by_all
+from rashomon.harness.diagnosis.symptoms import all_cause_rules
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
 from rashomon.search.real.sightings import DamageSighting
 from rashomon.search.real.state import Run, SearchState
@@ -105,5 +106,6 @@ def _add_to_first(sightings: Sequence[DamageSighting], run: int) -> DamageSighti
         first.damage,
         met=replace(met[0], by_name=Counts.common(met).by_name) if len(met) == len(sightings) else None,
         behaviors=needed_by_all([sighting.damage.behaviors for sighting in sightings]),
+        cause_rules=all_cause_rules(sighting.damage for sighting in sightings),
     )
     return first

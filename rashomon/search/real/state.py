@@ -311,7 +311,11 @@ class RealFinding(SearchFinding):
 
     @property
     def symptoms(self) -> list[Symptom]:
-        return [symptom_of(damage, damage.cause, self.best.choice.workload) for damage in self.sightings]
+        return [
+            symptom_of(damage, damage.cause, rule, self.best.choice.workload)
+            for damage in self.sightings
+            for rule in damage.cause_rules or [""]
+        ]
 
     def complete_campaign(self, campaign: dict[str, Any]) -> None:
         campaign["expect"] = {"violation": self.main_anomalies}

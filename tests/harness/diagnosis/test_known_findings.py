@@ -30,6 +30,8 @@ from rashomon.harness.campaign.checks import check_options, checker_names, check
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
+from rashomon.harness.diagnosis.causes import RULES
+from rashomon.harness.diagnosis.explanation.recorded_findings import _DeletePath
 from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.symptoms import covers
@@ -47,10 +49,16 @@ CRASH = {**BEHIND, "anomaly": "replica crashed", "error": "exit code 1 KeyError"
 @pytest.mark.parametrize(
     ("known", "change", "is_covered"),
     [
-        pytest.param(LOSS, {"faults": ["pause"]}, True, id="another way to fail over"),
-        pytest.param(LOSS, {"faults": ["network", "clock"]}, True, id="a further fault"),
+        pytest.param(LOSS, {"faults": ["pause"]}, False, id="another way to fail over"),
+        pytest.param(STALE, {"faults": ["restart"]}, False, id="another way to stop"),
+        pytest.param(LOSS, {"faults": ["network", "crash"]}, False, id="a further fault"),
+        pytest.param({**LOSS, "faults": ["network", "crash"]}, {"faults": ["crash"]}, False, id="one of its faults"),
         pytest.param(LOSS, {"anomaly": "cas on a stale value"}, True, id="another proof of a loss"),
-        pytest.param({**LOSS, "cause": "election"}, {"cause": ""}, True, id="a run that shows no cause"),
+        pytest.param({**LOSS, "cause": "election"}, {"cause": ""}, False, id="a run that shows no cause"),
+        pytest.param({**LOSS, "cause_rule": "took over"}, {"cause_rule": "rival leaders"}, False, id="another rule"),
+        pytest.param({**LOSS, "cause_rule": "took over"}, {"cause_rule": "none"}, False, id="no rule"),
+        pytest.param({**LOSS, "cause_rule": "none"}, {"cause_rule": "took over"}, False, id="a first rule"),
+        pytest.param(LOSS, {"cause_rule": "took over"}, True, id="a file from before the rules were stored"),
         pytest.param(LOSS, {"guarantee": "deletes are kept"}, False, id="another guarantee"),
         pytest.param({**LOSS, "cause": "election"}, {"cause": "restart"}, False, id="another cause"),
         pytest.param(LOSS, {"cause": "restart"}, False, id="a first cause"),
@@ -60,7 +68,7 @@ CRASH = {**BEHIND, "anomaly": "replica crashed", "error": "exit code 1 KeyError"
         pytest.param(
             {**LOSS, "faults": ["power loss"], "were_all_down": True}, {"faults": ["crash"]}, False, id="milder"
         ),
-        pytest.param({**LOSS, "faults": []}, {"faults": ["crash"]}, True, id="a bug that needs no fault"),
+        pytest.param({**LOSS, "faults": []}, {"faults": ["crash"]}, False, id="a bug that needs no fault"),
         pytest.param({**LOSS, "faults": []}, {"workload": "set"}, False, id="that bug in another workload"),
         pytest.param(BEHIND, {"anomaly": "no progress"}, False, id="another failure to recover"),
         pytest.param(CRASH, {"error": "exit code 1 OSError"}, False, id="another crash"),
@@ -70,6 +78,20 @@ CRASH = {**BEHIND, "anomaly": "replica crashed", "error": "exit code 1 KeyError"
 def test_which_symptoms_are_the_known_bug(known, change, is_covered):
     assert covers(Symptom(**known), Symptom(**known))
     assert covers(Symptom(**known), Symptom(**known | change)) == is_covered
+
+
+def test_the_rules_that_saved_findings_name_still_exist():
+    saved = {"never_repaired", "too_few_copies", "elected_without_write", "lost_by_all_holders", "not_received"}
+    saved |= {
+        "missing_after_receipt",
+        "missing_after_restarts",
+        "state_without_write_prevailed",
+        "older_write_repeated",
+    }
+    saved |= {"older_value_kept_in_backlog", "_promoted_without", "_took_over", "_acknowledged_while_cut_off"}
+    saved |= {"_reader_cut_off", "_rival_leaders", "_new_leader_answered"}
+    assert saved <= {rule.__name__ for _, rule in RULES}
+    assert {"_new_leader", "_sent_back", "_restarted", "_missed_in_outage"} <= {*vars(_DeletePath)}
 
 
 @pytest.mark.slow
@@ -197,7 +219,7 @@ def test_a_replica_that_stays_behind_is_accepted(data_seen, verdict):
         (None, "cannot read the accepted finding"),
         ("systems: raft", "no valid `symptoms`"),
         ("symptoms:\n- anomaly: stale read\n\tworkload: set", "bug.yaml:3: not valid YAML"),
-        ("[" * 5000, "nested too deeply"),
+        ("- " * 400, "nested too deeply"),
         ("#" * 20_000, "is larger than"),
     ],
     ids=["missing", "ordinary campaign", "no YAML", "deep nesting", "too large"],

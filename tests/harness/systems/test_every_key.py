@@ -102,7 +102,7 @@ OPTIONAL: dict[str, Any] = {
     "ready_seconds": 7.0,
 }
 SYMPTOM = {"guarantee": "replicas recover", "anomaly": "replica crashed", "workload": "set", "faults": ["crash"]}
-SYMPTOM |= {"were_all_down": True, "cause": "restart", "error": "exit code 1"}
+SYMPTOM |= {"were_all_down": True, "cause": "restart", "cause_rule": "none", "error": "exit code 1"}
 ACCEPT = [
     {"finding": "bug.yaml", "symptoms": [SYMPTOM], "reason": "known"},
     {"lost_before": "takeover", "within_seconds": 1, "reason": "known"},

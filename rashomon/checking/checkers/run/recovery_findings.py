@@ -11,7 +11,7 @@ from rashomon.checking.checkers.run.replica_gap import ReplicaGap
 from rashomon.checking.checkers.text.describe import DELETED_KEY_RETURNED, returned, seen, via, what, who
 from rashomon.checking.history.events import RESPONSE, Event
 from rashomon.checking.history.functions import DELETE
-from rashomon.checking.history.operations import TRANSACTION, HistoryOperation
+from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, grouped
 from rashomon.checking.history.values import single_line
 from rashomon.common.text import list_names
 
@@ -52,6 +52,19 @@ def missing_update_findings(
     if resurrections:
         findings.append(_resurrection_finding(resurrections, recovery_seconds, history))
     return sort_findings(findings)
+
+
+def earliest_findings(
+    updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]
+) -> list[Finding]:
+    """Return the findings of each replica, with the earliest writes that it lacks. Any later fault may have caused a gap, so
+    these proofs depend on all faults that the other gaps depend on.
+    """
+    ordered = sorted(updates, key=lambda gap: gap.write.call_ns)
+    groups = grouped(ordered, lambda gap: (gap.read.replica, gap.holder is None)).values()
+    return sort_findings(
+        [finding for gaps in groups for finding in missing_update_findings(gaps, recovery_seconds, history)]
+    )
 
 
 def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]) -> Finding:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 from dataclasses import replace
+from functools import cache, cached_property
 
 from rashomon.checking.checkers.checker import Checker, CheckOptions
 from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
@@ -21,9 +22,11 @@ from rashomon.checking.history.events import Event
 from rashomon.harness.campaign.checks import checker_names, checkers_of_values, run_checkers
 from rashomon.harness.diagnosis.acceptance.entries import FINDING, covering_entry
 from rashomon.harness.diagnosis.acceptance.run import RunAcceptance, Statuses
-from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.diagnosis.facts import map_findings, with_facts
 from rashomon.harness.diagnosis.record import diagnose
-from rashomon.harness.diagnosis.symptoms import symptom_of
+from rashomon.harness.diagnosis.symptoms import cause_rule_of, symptom_of
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.spec.accept import Symptom
 from rashomon.harness.spec.run import RunSpec
 
 Explain = Callable[[Sequence[CheckResult]], list[CheckResult]]
@@ -108,10 +111,14 @@ class KnownFindings(RunAcceptance):
         # A replica with wrong data also lacks the right data.
         return finding.diagnosis.is_effect or (finding.checker == Conditions.name and finding.key in self._damaged_keys)
 
-    def _accept_known(self, finding: Finding) -> bool:
+    def _symptom_of(self, finding: Finding) -> Symptom:
         diagnosis = finding.diagnosis
         assert diagnosis is not None
-        symptom = symptom_of(diagnosis, diagnosis.cause.kind if diagnosis.cause else "", self._spec.workload.name)
+        cause = diagnosis.cause.kind if diagnosis.cause else ""
+        return symptom_of(diagnosis, cause, cause_rule_of(diagnosis), self._spec.workload.name)
+
+    def _accept_known(self, finding: Finding) -> bool:
+        symptom = self._symptom_of(finding)
         if entry := covering_entry(self._spec.accept, symptom):
             self._accepted_findings[finding.sentence] = AcceptedDamage(
                 entry=str(entry),
@@ -121,6 +128,36 @@ class KnownFindings(RunAcceptance):
                 **symptom.model_dump(exclude={"anomaly", "workload"}),
             )
         return entry is not None
+
+
+class StoredKnownFindings(KnownFindings):
+    """Applies `accept` to a stored run. The traffic that showed the causes is gone, so they are taken from its results."""
+
+    def __init__(
+        self, spec: RunSpec, history: Sequence[Event], statuses: Statuses, results: Callable[[], RunResult]
+    ) -> None:
+        super().__init__(spec, history, statuses, self._with_stored_causes)
+        self._results = cache(results)
+
+    @cached_property
+    def _finding_by_sentence(self) -> dict[str, Finding]:
+        return {finding.sentence: finding for finding in self._results().findings}
+
+    def _with_stored_causes(self, checks: Sequence[CheckResult]) -> list[CheckResult]:
+        return map_findings(lambda finding: self._finding_by_sentence.get(finding.sentence, finding), checks)
+
+    def _symptom_of(self, finding: Finding) -> Symptom:
+        """The results lack the accepted findings, but have their symptoms. A cause may have ruled out some of the faults."""
+        symptom = super()._symptom_of(finding)
+        if finding.sentence in self._finding_by_sentence or covering_entry(self._spec.accept, symptom):
+            return symptom
+        for damage in (damage for damage in self._results().accepted if damage.behavior.kind == FINDING):
+            facts = {name: getattr(damage, name) for name in ("faults", "were_all_down", "cause", "cause_rule")}
+            stored = symptom.model_copy(update=facts)
+            is_possible = damage.guarantee == symptom.guarantee and {*damage.faults} <= {*symptom.faults}
+            if is_possible and covering_entry(self._spec.accept, stored):
+                return stored
+        return symptom
 
 
 def _damages_data(finding: Finding) -> bool:

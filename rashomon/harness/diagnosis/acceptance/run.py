@@ -183,13 +183,13 @@ class RunAcceptance:
         )
 
     def accepted(self) -> list[AcceptedDamage]:
-        """Return a record for each entry, guarantee and combination of faults."""
+        """Return a record for each entry, guarantee, cause and combination of faults."""
         damage = list(self._accepted_findings.values())
         for operation, behavior, *period in self._accepted_misses.matches.values() if self._accepted_misses else ():
             is_read = self._is_read(operation) or operation.result is False
             guarantee = DELETES_KEPT if operation.f == DELETE else READS_CURRENT if is_read else WRITES_KEPT
             damage.append(self._damage(behavior, guarantee, *period))
-        groups = grouped(damage, lambda item: (item.entry, item.guarantee, *item.faults))
+        groups = grouped(damage, lambda item: (item.entry, item.guarantee, item.cause, item.cause_rule, *item.faults))
         return [add_up(groups[key]) for key in sorted(groups)]
 
     def with_behaviors(self, checks: Sequence[CheckResult]) -> list[CheckResult]:

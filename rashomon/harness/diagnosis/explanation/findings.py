@@ -82,10 +82,11 @@ def explain_findings(
 
 
 def explain_with_recording(
-    checks: Sequence[CheckResult], history: Sequence[Event], run: RecordedCluster
+    checks: Sequence[CheckResult], history: Sequence[Event], run: RecordedCluster, explains_all: bool = False
 ) -> list[CheckResult]:
     """Like `explain_findings`, for real replicas and for servers in virtual time."""
-    findings = _alternate_anomalies(filter(is_about_a_value, _explainable(checks)))[:_MAX_FINDINGS]
+    findings = _alternate_anomalies(filter(is_about_a_value, _explainable(checks)))
+    findings = findings if explains_all else findings[:_MAX_FINDINGS]
     if not findings:
         return list(checks)
     explainer = RecordingExplainer(run, history)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from rashomon.checking.checkers.result import TracedMessage
@@ -31,3 +31,13 @@ class FoundCause(NamedTuple):
     kind: str = ""
     """See `FindingCause.kind`. A search keeps findings with different kinds apart."""
     replicas: Sequence[str] = ()
+    rule: str = ""
+    """See `FindingCause.rule`."""
+
+
+def first_cause(rules: Iterable[Callable[..., FoundCause | None]], *evidence: object) -> FoundCause | None:
+    """Return the cause of the first rule that finds one. Saved findings store the name of the rule's function."""
+    for rule in rules:
+        if cause := rule(*evidence):
+            return cause._replace(rule=rule.__name__.strip("_").replace("_", " "))
+    return None

@@ -40,7 +40,7 @@ from rashomon.harness.diagnosis.causes import find_cause
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, name_replicas
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
-from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG, RESTART, FoundCause
+from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG, RESTART, FoundCause, first_cause
 from rashomon.harness.diagnosis.explanation.path_rules import confirm_restart
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.repeated_writes import explain_repeated_write
@@ -228,7 +228,9 @@ def explain_missed_write(path: WritePath) -> MessageExplanation:
     shown.sort(key=lambda message: message.time)
     replicas = list(dict.fromkeys([path.origin, path.takeover.replica if path.takeover else path.source]))
     lines = list(filter(None, facts))
-    return MessageExplanation("", shown, [], cause.phrase, lines, cause_kind=cause.kind, cause_replicas=replicas)
+    return MessageExplanation(
+        "", shown, [], cause.phrase, lines, cause_kind=cause.kind, cause_replicas=replicas, cause_rule=cause.rule
+    )
 
 
 def _describe_write(path: WritePath) -> str:
@@ -342,7 +344,14 @@ def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: Sighted
     ]
     replicas = list(dict.fromkeys(filter(None, [deleter, source])))
     return MessageExplanation(
-        "", list(cause.messages), [], cause.phrase, list(filter(None, facts)), values=[tracer], cause_replicas=replicas
+        "",
+        list(cause.messages),
+        [],
+        cause.phrase,
+        list(filter(None, facts)),
+        values=[tracer],
+        cause_replicas=replicas,
+        cause_rule=cause.rule,
     )
 
 
@@ -380,8 +389,7 @@ class _DeletePath:
         self._read_ns = end_ns(self.missed.read)
 
     def cause(self) -> FoundCause | None:
-        tests = self._new_leader, self._sent_back, self._restarted, self._missed_in_outage
-        return next(filter(None, (test() for test in tests)), None)
+        return first_cause([self._new_leader, self._sent_back, self._restarted, self._missed_in_outage])
 
     def _gone_since(self, node: str) -> int | None:
         """Return the last time at which a node applied the delete or supplied null after it, if it did."""

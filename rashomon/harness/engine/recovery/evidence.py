@@ -28,6 +28,7 @@ from rashomon.checking.checkers.run.liveness import destroys_data
 from rashomon.checking.checkers.run.missing_updates import find_missing_updates, without_conflicts
 from rashomon.checking.checkers.run.recovery_findings import (
     describe_keys,
+    earliest_findings,
     missing_update_findings,
     unreadable_key_finding,
 )
@@ -381,9 +382,9 @@ class VerifiedFinalReads(PatientFinalReads):
         else:
             doubt = self._doubt_about_cluster()
         if doubt is None:
-            return condition_event(
-                CAUGHT_UP, None, *missing_update_findings(confirmed, seconds, self._history.recorded())
-            )
+            # One finding cannot stand for all replicas if `accept` may cover it.
+            find = earliest_findings if self._spec.accepts_findings else missing_update_findings
+            return condition_event(CAUGHT_UP, None, *find(confirmed, seconds, self._history.recorded()))
         problem = f"{update.read.replica} lacked an acknowledged write to {update.key} after healing, but {doubt}"
         return condition_event(CAUGHT_UP, problem)
 
