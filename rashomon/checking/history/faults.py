@@ -179,9 +179,13 @@ class RecordedInjection:
         return self.description.endswith(_POWER_FAILS)
 
     @property
+    def is_rolling(self) -> bool:
+        return self.description.endswith(_ROLLING)
+
+    @property
     def is_plain_restart(self) -> bool:
         """Whether the fault stops its targets together with a signal, and starts them again unchanged."""
-        return recorded_fault_traits(self.fault).restarts_unchanged and not self.description.endswith(_ROLLING)
+        return recorded_fault_traits(self.fault).restarts_unchanged and not self.is_rolling
 
     @property
     def target_state(self) -> str | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from rashomon.checking.checkers.run.error_counts import count_errors
 from rashomon.checking.history.functions import DELETE
 from rashomon.checking.history.operation_errors import OperationError
+from rashomon.common.errors import NOTICES
 from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
 from rashomon.harness.spec.run import RunSpec
@@ -19,6 +20,7 @@ _OPERATIONS_BEFORE_FAULTS = 100  # at a low rate, a fault would otherwise find n
 _MAX_WARM_UP_SECONDS = 6.0
 _BEYOND_ACCEPTED_SECONDS = 2.0
 """The first fault meets the writes of this period, which are too old for any entry of `accept`."""
+_MAX_SILENT_WAIT_SECONDS = 10.0
 _OPERATIONS_OF_READERS = 50
 """After this many operations without an error or a change, the workload is assumed to only read."""
 
@@ -75,8 +77,21 @@ class Opening:
         if plan and has_default_schedule(spec):
             runtime.wait(_MAX_WARM_UP_SECONDS, self.has_enough_data, self._may_form)
         if bounds := [entry.within_seconds or 0 for entry in spec.accept if entry.lost_before]:
-            runtime.wait(began + max(bounds) + _BEYOND_ACCEPTED_SECONDS - runtime.now(), None, self._may_form)
+            self._await_old_writes(began + max(bounds) + _BEYOND_ACCEPTED_SECONDS - runtime.now())
         self.head_start_seconds = min(runtime.now() - began, quiet_seconds)
+
+    def _await_old_writes(self, seconds: float) -> None:
+        if seconds > _MAX_SILENT_WAIT_SECONDS and not self._spec.cluster_kind.has_virtual_time:
+            NOTICES.warning(
+                "the first fault waits %.0f s for writes that are older than `within_seconds`. If the store keeps its data "
+                "only in memory, accept `in_memory: true` instead of `lost_before`",
+                seconds,
+            )
+
+        def tick(seconds_left: float) -> bool:
+            return self._run.tick(seconds_left + self._spec.duration_seconds) and self._may_form(seconds_left)
+
+        self._clients.runtime.wait(seconds, None, tick)
 
     def has_enough_data(self) -> bool:
         """Return whether the clients have done enough for a fault to show lost writes, and deleted keys that return."""

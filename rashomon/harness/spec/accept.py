@@ -21,6 +21,7 @@ FilePattern = Annotated[str, Field(pattern=r"^[^/]*[^/.][^/]*$")]
 _COMPANION_BY_SUBJECT = {
     "lost_before": "within_seconds",
     "lost_after": "within_seconds",
+    "in_memory": "reason",
     "stale_seconds": "reason",
     "failed_start": "file",
     "isolation": "statements",
@@ -31,7 +32,7 @@ _COMPANION_BY_SUBJECT = {
 class Symptom(ExtensibleSpec):
     """One way in which a finding has shown itself. A search writes these facts into the finding's file."""
 
-    added = ("cause_rule",)
+    added = ("were_all_down", "cause", "cause_rule", "error")
 
     guarantee: str = Field(description="The violated guarantee.")
     anomaly: str = Field(description="The name of the anomaly.")
@@ -64,6 +65,10 @@ class AcceptEntry(Spec):
         default=None,
         description="With `false`, only writes that were read but never acknowledged may be lost. Their time is that of the "
         "first read.",
+    )
+    in_memory: Literal[True] | Annotated[list[str], Field(min_length=1)] | None = Field(
+        default=None,
+        description="Data may be lost when all its copies are gone: on all replicas, or on the listed replicas or services.",
     )
     stale_seconds: float | None = Field(
         default=None, gt=0, description="A read may miss a change for this long after its acknowledgment."
@@ -114,6 +119,11 @@ class AcceptEntry(Spec):
         """The keys that are set, except `reason` and `symptoms`."""
         return {key: value for key, value in self if value is not None and key not in ("reason", "symptoms")}
 
+    @property
+    def named_holders(self) -> list[str]:
+        """The replicas or services that `in_memory` lists."""
+        return self.in_memory if isinstance(self.in_memory, list) else []
+
     @model_serializer
     def _without_unset_keys(self) -> dict[str, Any]:
         return {key: value for key, value in self if value is not None}
@@ -144,9 +154,9 @@ def _symptoms_in(path: Path, text: str) -> list[Symptom]:
     return TypeAdapter(Annotated[list[Symptom], Field(min_length=1)]).validate_python(symptoms)
 
 
-def accept_line(entries: Iterable[Mapping[str, object]]) -> str:
+def accept_line(entries: Iterable[Mapping[str, object]], reason: str = "known bug") -> str:
     """Return the line of YAML that a finding offers, for a cluster as for a flow."""
-    return f"accept: {_one_line([{**entry, 'reason': 'known bug'} for entry in entries])}"
+    return f"accept: {_one_line([{**entry, 'reason': reason} for entry in entries])}"
 
 
 def _one_line(value: object) -> str:

@@ -374,7 +374,7 @@ class RunSpec(ExtensibleSpec):
     @property
     def accepts_misses(self) -> bool:
         """Whether `accept` lists lost writes or stale reads."""
-        return any(entry.within_seconds or entry.stale_seconds for entry in self.accept)
+        return any(entry.within_seconds or entry.in_memory or entry.stale_seconds for entry in self.accept)
 
     @property
     def accepts_findings(self) -> bool:

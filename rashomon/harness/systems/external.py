@@ -252,9 +252,20 @@ class ExternalSystem(System):
         if self.description.assertions and case.checks.assertions is None:
             checks = case.checks.model_copy(update={"assertions": list(self.description.assertions)})
             case = case.model_copy(update={"checks": checks})
-        if case.parts or case.replicas != sum(self._count_by_kind.values()):
+        if not case.parts and case.replicas == sum(self._count_by_kind.values()):
+            case = case.model_copy(update={"parts": dict(self._count_by_kind)})
+        return self._with_holders_named(case)
+
+    def _with_holders_named(self, case: RunSpec) -> RunSpec:
+        """Let `in_memory: true` stand for the replicas with data. Routers and coordinators have no copies."""
+        coordinators = [name for name, kind in self.description.kinds.items() if not kind.clients]
+        others = {*self.routers, *self.description.without_clients, *coordinators}
+        holders = [replica for replica, kind in case.part_by_replica.items() if others.isdisjoint((replica, kind))]
+        if len(holders) in (0, case.replicas):
             return case
-        return case.model_copy(update={"parts": dict(self._count_by_kind)})
+        named = {"in_memory": holders}
+        accept = [entry.model_copy(update=named) if entry.in_memory is True else entry for entry in case.accept]
+        return case.model_copy(update={"accept": accept})
 
     def problem_of_case(self, case: RunSpec) -> str | None:
         file = self.path.name

@@ -183,7 +183,8 @@ def test_a_lost_write_that_was_only_read_has_its_own_anomaly_and_entry(end):
 
 @pytest.mark.slow
 def test_the_entry_for_unacknowledged_writes_accepts_no_acknowledged_one():
-    parts = [*ONLY_READ, write(5.9, 7, key="y"), final(1, on="n1"), read(END + 3, None, key="y", on="n1")]
+    parts = [*ONLY_READ, write(5.9, 7, key="y"), final(1, on="n1")]
+    parts += [read(END + later, None, key="y", on="n1") for later in (3, 4)]
     checked = Checked(*parts, accept=[{**POWER_LOSS, "acknowledged": False}], takeover_at=99)
     assert checked.missed == {7}
     assert checked.entries == "accept: [{lost_before: power loss, within_seconds: 0.1, reason: known bug}]"

@@ -107,6 +107,7 @@ ACCEPT = [
     {"finding": "bug.yaml", "symptoms": [SYMPTOM], "reason": "known"},
     {"lost_before": "takeover", "within_seconds": 1, "reason": "known"},
     {"lost_after": "takeover", "within_seconds": 1, "acknowledged": False, "reason": "known"},
+    {"in_memory": ["n1"], "reason": "known"},
     {"stale_seconds": 1, "reason": "known"},
     {"failed_start": "lock file is empty", "file": "pid", "reason": "known"},
     {"isolation": "serializable", "statements": ["delete"], "reason": "known"},

@@ -34,7 +34,7 @@ _MIN_FAILOVER_NS = 250_000_000
 """A shorter wait for an acknowledgment may only be a slow write."""
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, eq=False)
 class Disruption:
     """An event that may lose the writes which were acknowledged in some period. Times are in nanoseconds."""
 
@@ -53,6 +53,7 @@ class Disruption:
     settled_ns: float
     precedence: int = 1
     """Among events at about the same time, the lowest explains a loss best."""
+    stops_all: bool = False
 
     def behavior(self, replica: str | None, time_ns: float) -> Behavior | None:
         """Return what has to be accepted if a write with this acknowledgment is lost, or None if the event cannot lose it."""
@@ -106,6 +107,7 @@ def _outages(run: RunEvidence, is_direct: bool) -> Iterator[Disruption]:
                 keepers=replicas,
                 settled_ns=last_ns,
                 precedence=0 if is_total else 2,
+                stops_all=is_total,
             )
 
 

@@ -27,6 +27,7 @@ from rashomon.harness.spec.accept import AcceptEntry, Symptom, accept_line
 # The values of `Behavior.kind`. Each is also the key of its entry.
 LOST_BEFORE: Final = "lost_before"
 LOST_AFTER: Final = "lost_after"
+IN_MEMORY: Final = "in_memory"
 STALE: Final = "stale_seconds"
 FAILED_START: Final = "failed_start"
 ISOLATION: Final = "isolation"
@@ -34,6 +35,8 @@ FINDING: Final = "finding"
 TAKEOVER: Final = "takeover"
 UNACKNOWLEDGED: Final = "unacknowledged"
 """In `Behavior.parts`, marks the loss of a write that was only read."""
+WHOLE_FINDINGS: Final = "whole findings"
+"""In `Behavior.parts`, marks a loss whose writes cannot be counted."""
 
 _NOUN_BY_GUARANTEE = {
     WRITES_KEPT: "write",
@@ -61,6 +64,8 @@ def are_accepted(entries: Sequence[AcceptEntry], behaviors: Sequence[Behavior]) 
 def _accepts(entry: AcceptEntry, behavior: Behavior) -> bool:
     if behavior.kind == STALE:
         return entry.stale_seconds is not None and behavior.seconds <= entry.stale_seconds
+    if behavior.kind == IN_MEMORY:  # without a name, the copies on all replicas were gone
+        return entry.in_memory is not None and behavior.name in ("", ", ".join(entry.named_holders))
     has_file = entry.file is None or any(fnmatchcase(name, entry.file) for name in behavior.parts)
     return (
         entry.conditions.get(behavior.kind) == behavior.name
@@ -99,14 +104,21 @@ def file_pattern(failed_start: Behavior) -> str:
     return re.sub(r"\d+", "*", failed_start.parts[0]) if failed_start.parts else ""
 
 
+def bound_for(seconds: float) -> float:
+    """Return the round number of seconds with which an entry accepts a time."""
+    limits = (round(factor * 10.0**exponent, 2) for exponent in count(-1) for factor in _ROUND_NUMBERS)
+    return next(int(limit) if limit.is_integer() else limit for limit in limits if limit > seconds)
+
+
 def _narrowest_entry(behavior: Behavior) -> dict[str, object]:
     kind, name = behavior.kind, behavior.name
     if kind == FAILED_START:
         return {kind: name} | ({"file": file_pattern(behavior)} if behavior.parts else {})
     if kind == ISOLATION:
         return {kind: name, "statements": list(behavior.parts)}
-    limits = (round(factor * 10.0**exponent, 2) for exponent in count(-1) for factor in _ROUND_NUMBERS)
-    seconds = next(int(limit) if limit.is_integer() else limit for limit in limits if limit > behavior.seconds)
+    if kind == IN_MEMORY:
+        return {kind: True}
+    seconds = bound_for(behavior.seconds)
     if kind == STALE:
         return {kind: seconds}
     return {kind: name, "within_seconds": seconds} | ({"acknowledged": False} if behavior.parts else {})
@@ -126,7 +138,8 @@ def totals_by_guarantee(damage: Iterable[AcceptedDamage]) -> list[AcceptedDamage
 
 def count_accepted(damage: AcceptedDamage) -> str:
     """Return a phrase such as `41 writes`."""
-    noun = _NOUN_BY_GUARANTEE.get(damage.guarantee) if damage.behavior.kind != FINDING else None
+    is_whole = damage.behavior.kind == FINDING or WHOLE_FINDINGS in damage.behavior.parts
+    noun = None if is_whole else _NOUN_BY_GUARANTEE.get(damage.guarantee)
     return counted(damage.count, noun or "finding")
 
 
@@ -137,6 +150,7 @@ def describe_accepted(damage: AcceptedDamage) -> str:
     circumstances = {
         LOST_BEFORE: ", ".join([*behavior.parts, f"the oldest {seconds} before a {behavior.name}"]),
         LOST_AFTER: f"on the old primary, up to {seconds} after a takeover",
+        IN_MEMORY: "lost when all copies were gone",
         STALE: f"stale by up to {seconds}",
         FAILED_START: " for ".join([f"with the error `{behavior.name}`", *behavior.parts[:1]]),
         ISOLATION: f"at {behavior.name} with {join_names(behavior.parts)}",

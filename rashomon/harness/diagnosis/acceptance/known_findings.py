@@ -48,6 +48,7 @@ class KnownFindings(RunAcceptance):
     def check(self, checkers: Sequence[Checker], options: CheckOptions) -> list[CheckResult]:
         """Return the results of `run_checkers` without the accepted findings."""
         history = self._history
+        self.choose_keys(checkers, options)
         if not self._spec.accepts_findings:
             return run_checkers(checkers, history, options, self)
         while True:

@@ -21,7 +21,15 @@ from rashomon.checking.history.functions import READS
 from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, end_of
 from rashomon.checking.history.values import canonical
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption
-from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, STALE, TAKEOVER, UNACKNOWLEDGED, accepting_entry
+from rashomon.harness.diagnosis.acceptance.entries import (
+    IN_MEMORY,
+    LOST_AFTER,
+    LOST_BEFORE,
+    STALE,
+    UNACKNOWLEDGED,
+    accepting_entry,
+    bound_for,
+)
 from rashomon.harness.diagnosis.acceptance.misses import (
     CellChange,
     CellSighting,
@@ -30,6 +38,7 @@ from rashomon.harness.diagnosis.acceptance.misses import (
     register_cells,
     steps_of,
 )
+from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
 from rashomon.harness.spec.accept import AcceptEntry
 
 _USUAL_LOSS_SECONDS = 1.5
@@ -300,9 +309,7 @@ class Revision:
         What the last reads have missed is also listed under their keys.
         """
         needs: dict[int | str, list[Behavior | None]] = defaultdict(list)
-        gone = {
-            change for seen, missed in self._unmatched.items() if seen in self._last_observations for change in missed
-        }
+        gone = self._gone
         lossy = {loss.behavior.name for change in gone for loss in self._losses(change)[:1]}
         for seen, missed in self._unmatched.items():
             acknowledged = [change for change in missed if change.operation and change.operation.type == "ok"]
@@ -314,8 +321,35 @@ class Revision:
         for change in gone:  # a list that had the lost append contradicts the later lists
             if change.operation and change.operation.f == TRANSACTION:
                 for seen in change.sightings:
-                    needs[seen.operation.index] += (loss.behavior for loss in self._losses(change)[:1])
+                    needs[seen.operation.index] += map(self._entry_for, self._losses(change)[:1])
         return needs
+
+    @cached_property
+    def _gone(self) -> set[CellChange]:
+        """The changes that the last reads have missed, and that no entry accepts."""
+        misses = self._unmatched.items()
+        return {change for seen, missed in misses if seen in self._last_observations for change in missed}
+
+    @cached_property
+    def _unbounded_events(self) -> set[Disruption]:
+        """The events that have lost even the oldest writes, so that the run shows no bound for `within_seconds`."""
+        writes = (operation for operation in self._operations if operation.type == "ok" and not _only_reads(operation))
+        first_ns = min((write.return_ns or 0 for write in writes), default=0)
+        losses = (loss for change in self._gone for loss in self._losses(change)[:1])
+        return {
+            event
+            for behavior, event in losses
+            if behavior.kind == LOST_BEFORE and UNACKNOWLEDGED not in behavior.parts
+            if event.origin_ns - bound_for(behavior.seconds) * 1e9 < first_ns
+        }
+
+    def _entry_for(self, loss: _Loss) -> Behavior | None:
+        """Return what would accept a loss in a repeated run too. A store in memory needs no power loss to lose everything."""
+        unbounded = self._unbounded_events
+        if loss.disruption.stops_all and any(event.stops_all and event.name != POWER_LOSS for event in unbounded):
+            return Behavior(kind=IN_MEMORY)
+        is_usual = loss.behavior.seconds <= _USUAL_LOSS_SECONDS
+        return loss.behavior if is_usual or loss.disruption not in unbounded else None
 
     @cached_property
     def _has_temporary_miss(self) -> bool:
@@ -330,15 +364,15 @@ class Revision:
         lateness = None if is_gone else next(self._lateness(seen, change), None)
         if lateness and not self._last_reads:  # an interrupted run cannot show that the change is gone
             return lateness
-        for behavior, event in self._losses(change):
+        for loss in self._losses(change):
             # write 1   (crash)   read -> null   write 2      the replica may only have been slow to replay its journal
-            # write 1   (takeover)   read -> null   write 2   a loss, unless the run shows that missed writes come back
+            behavior, event = loss
             is_keeper = operation.replica in event.keepers
             has_lost_others = event.name in lossy and (is_keeper or behavior.seconds <= self._horizon)
-            may_be_gone = is_keeper and (event.name == TAKEOVER or UNACKNOWLEDGED in behavior.parts)
+            may_be_gone = is_keeper and UNACKNOWLEDGED in behavior.parts
             is_likely = not lateness or has_lost_others or (may_be_gone and not self._has_temporary_miss)
             if is_likely and event.may_precede(operation):
-                return None if accepting_entry(self._entries, behavior) else behavior
+                return None if accepting_entry(self._entries, behavior) else self._entry_for(loss)
         return lateness
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
 from rashomon.checking.checkers.anomalies import UNACKNOWLEDGED_WRITE_LOST
+from rashomon.checking.checkers.checker import Checker, CheckOptions
 from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.checking.checkers.guarantees import (
     DELETES_KEPT,
@@ -25,16 +27,21 @@ from rashomon.checking.history.events import BadHistory, Event
 from rashomon.checking.history.faults import find_injections
 from rashomon.checking.history.functions import DELETE
 from rashomon.checking.history.operations import HistoryOperation, grouped, in_call_order, pair_events
-from rashomon.harness.campaign.checks import checker_names, checkers_of_values
+from rashomon.harness.campaign.checks import checker_names, checkers_of_values, run_checkers
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption, find_disruptions
 from rashomon.harness.diagnosis.acceptance.entries import (
     FAILED_START,
+    IN_MEMORY,
     ISOLATION,
+    LOST_BEFORE,
     UNACKNOWLEDGED,
+    WHOLE_FINDINGS,
     accepting_entry,
     add_up,
     widest,
 )
+from rashomon.harness.diagnosis.acceptance.fresh_keys import total_losses, with_fresh_keys
+from rashomon.harness.diagnosis.acceptance.lost_copies import find_lost_copies
 from rashomon.harness.diagnosis.acceptance.revision import Promise, Revision
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts, root_of_failed_start
 from rashomon.harness.diagnosis.facts import map_findings
@@ -61,6 +68,24 @@ class RunAcceptance:
         self._statuses = statuses
         self._workload = WORKLOADS[spec.workload.name]
         self._accepted_findings: dict[str, AcceptedDamage] = {}
+        self._has_fresh_keys = False
+
+    def choose_keys(self, checkers: Sequence[Checker], options: CheckOptions) -> None:
+        """Decide whether the keys start empty after the `total_losses`. The store may have kept its data after all."""
+
+        def count_findings() -> int:
+            results = run_checkers(deepcopy(checkers), self._history, options, self)  # a checker may keep its findings
+            return sum(len(result.findings) or 1 for result in results if result.verdict != "valid")
+
+        if self.total_losses and (before := count_findings()):
+            self._has_fresh_keys = True
+            explained = before - count_findings()
+            self._has_fresh_keys = explained > 0
+            if self._has_fresh_keys and not (self._revision and self._revision.matches):
+                loss = self.total_losses[0]
+                behavior = Behavior(kind=IN_MEMORY, name=loss.name, parts=[WHOLE_FINDINGS])
+                damage = self._damage(behavior, WRITES_KEPT, loss.began_ns, loss.began_ns)
+                self._accepted_findings[IN_MEMORY] = replace(damage, behavior=behavior, count=explained)
 
     @cached_property
     def _run(self) -> RunEvidence:
@@ -72,7 +97,17 @@ class RunAcceptance:
     @cached_property
     def _disruptions(self) -> list[Disruption]:
         writes = pair_events(self._history, lambda operation: not self._is_read(operation))
-        return find_disruptions(self._run, in_call_order(writes.with_failed()))
+        return [*find_disruptions(self._run, in_call_order(writes.with_failed())), *self._lost_copies]
+
+    @cached_property
+    def _lost_copies(self) -> list[Disruption]:
+        entries = (entry for entry in self._spec.accept if entry.in_memory)
+        return [event for entry in entries for event in find_lost_copies(self._run, entry.named_holders)]
+
+    @cached_property
+    def total_losses(self) -> list[Disruption]:
+        """The outages after which a store in memory may be empty."""
+        return total_losses(self._lost_copies)
 
     def revision_of(self, events: Sequence[Event]) -> Revision | None:
         """Return the revision of the history or of some of its keys. None if the workload does not show its misses."""
@@ -96,7 +131,8 @@ class RunAcceptance:
         return self._revision if self._spec.accepts_misses else None
 
     def revise(self, history: Sequence[Event]) -> Sequence[Event]:
-        return self._accepted_misses.revised(history) if self._accepted_misses else history
+        revised = self._accepted_misses.revised(history) if self._accepted_misses else history
+        return with_fresh_keys(revised, self.total_losses) if self._has_fresh_keys else revised
 
     def sift(self, results: Sequence[CheckResult]) -> list[CheckResult]:
         results = [
@@ -110,7 +146,7 @@ class RunAcceptance:
         ]
 
     def _has_removed_operations(self) -> bool:
-        return bool(self._accepted_misses and self._accepted_misses.matches)
+        return self._has_fresh_keys or bool(self._accepted_misses and self._accepted_misses.matches)
 
     def _qualified(self, result: CheckResult) -> CheckResult:
         """Say so if a checker has passed a history from which accepted operations were removed."""
@@ -175,7 +211,7 @@ class RunAcceptance:
         assert entry is not None
         if entry.acknowledged is False:
             guarantee = guarantee_of(UNACKNOWLEDGED_WRITE_LOST, self._run.has_transactions)
-        elif entry.within_seconds:  # the record adds up writes of both kinds
+        elif entry.within_seconds or entry.in_memory:  # the record adds up writes of both kinds
             behavior = replace(behavior, parts=[])
         faults = kinds_of_injections(faults_behind(self._run.faults, first_ns, last_ns))
         return AcceptedDamage(
@@ -197,17 +233,24 @@ class RunAcceptance:
         has_proofs = any(finding.operations for check in checks for finding in check.findings)
         needs = self._needs if has_proofs else {}
         worst = widest(filter(None, (behavior for behaviors in needs.values() for behavior in behaviors)))
+        has_loss = any(_shows_loss(finding) for check in checks for finding in check.findings)
 
         def completed(finding: Finding) -> Finding:
             own = self._needs_of(finding) if needs else []
             if own and finding.diagnosis and finding.diagnosis.guarantee == WRITES_KEPT:
                 own += needs.get(finding.key or "", ())  # a stale read can stand for the loss on its key
-            kinds = {need.subject for need in own if need} if all(own) else set()
+            is_shown = all(need and (has_loss or need.kind not in (LOST_BEFORE, IN_MEMORY)) for need in own)
+            kinds = {need.subject for need in own if need and is_shown}
             whole = self._behavior_of(finding)
             behaviors = [whole] if whole else [need for need in worst if need.subject in kinds]
             return replace(finding, diagnosis=finding.diagnosis and replace(finding.diagnosis, behaviors=behaviors))
 
         return map_findings(completed, checks)
+
+
+def _shows_loss(finding: Finding) -> bool:
+    is_gone = finding.diagnosis is not None and finding.diagnosis.guarantee in (WRITES_KEPT, DELETES_KEPT)
+    return is_gone or finding.anomaly == UNACKNOWLEDGED_WRITE_LOST
 
 
 def reviser_of_final_reads(
@@ -222,6 +265,7 @@ def reviser_of_final_reads(
             return events
         acceptance = acceptance or RunAcceptance(spec, history(), statuses)
         revision = acceptance.revision_of(events)
-        return revision.revised(events) if revision else events
+        events = revision.revised(events) if revision else events
+        return with_fresh_keys(events, acceptance.total_losses) if acceptance.total_losses else events
 
     return revise
