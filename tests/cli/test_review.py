@@ -127,6 +127,22 @@ def test_a_contradicted_or_missing_time_is_named(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
+    ("keeps_data", "accept", "row", "is_proposed"),
+    [
+        (True, [], "survives a restart | measured", False),
+        (False, [], "lost at a restart | measured", True),
+        (False, [{"in_memory": True, "reason": "No disk."}], "only in memory | declared", False),
+    ],
+)
+def test_a_store_that_loses_its_data_is_offered_the_declaration(
+    monkeypatch: pytest.MonkeyPatch, keeps_data: bool, accept: list[Any], row: str, is_proposed: bool
+) -> None:
+    report = replace(REPORT, keeps_data={"one": True, "all": keeps_data})
+    assert f"data | {row} | accept" in rows(report, http=HTTP, accept=accept)
+    assert ("  accept: [{in_memory: true, " in checked(monkeypatch, report, accept=accept).output) is is_proposed
+
+
+@pytest.mark.parametrize(
     ("changes", "exit_code", "words"),
     [
         ({"write_error": "status 500"}, EXIT_BAD_INPUT, "No `write` has succeeded"),

@@ -1,7 +1,7 @@
 """Measures the start, the restart and the failover of a running cluster, for the key `measured` of a description.
 
-The client is the one that runs use. A cluster has returned when it serves as much as before. Whether it has kept its data is
-left to the runs. A failover is timed after a pause, because a killed leader may be missed sooner than a silent one.
+The client is the one that runs use. A cluster has returned when it serves as much as before, with or without its data.
+A failover is timed after a pause, because a killed leader may be missed sooner than a silent one.
 """
 
 from __future__ import annotations

@@ -57,6 +57,8 @@ class ServiceProbe:
         """The replicas whose errors may end by themselves."""
         self._key = ""
         """The key of the first success."""
+        self.written_keys: list[str] = []
+        """That key of every successful `await_write`."""
         self.holders: set[str] = set()
         self.last_read_by_replica: dict[str, Outcome] = {}
         self.error_by_replica: dict[str, str] = {}
@@ -75,7 +77,23 @@ class ServiceProbe:
         self.last_read_by_replica.clear()
         self._hopeful = set(replicas)
         self._on_each(replicas, self._await_success, seconds)
+        self.written_keys += [self._key] if self._key else []
         return bool(self._key)
+
+    def finds_any(self, keys: Sequence[str], seconds: float) -> bool | None:
+        """Return whether a replica returns one of these keys in time, or None if that cannot be read."""
+        reads: list[Outcome] = []
+
+        def read_until_found(replica: str) -> Task[None]:
+            for pause_seconds in _pauses():
+                for key in keys:
+                    reads.append((yield from self.send(replica, "read", key)))
+                if any(map(_has_value, reads)) or (yield Wait(pause_seconds)):
+                    return
+
+        if keys and self._f != "enqueue":
+            self._on_each(serving_members(self._cluster), read_until_found, seconds)
+        return any(map(_has_value, reads)) if any(read.type == "ok" for read in reads) else None
 
     def await_copies(self, seconds: float, expected: int | None, age_seconds: float) -> None:
         """Wait until the replicas return the write. `age_seconds` is the time since the start of the cluster.

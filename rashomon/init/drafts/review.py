@@ -15,6 +15,7 @@ from rashomon.common.text import join_names, shorten, visible
 from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.clusters.cluster import replica_names
 from rashomon.harness.runs.measurement import write_function
+from rashomon.harness.spec.accept import accept_line
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.harness.workloads import WORKLOADS
@@ -43,6 +44,20 @@ def print_review(system: ExternalSystem, report: RestartReport | None, has_promo
     echo(f"Review {system.path.name}:")
     for row in cells:
         click.echo(("  " + "  ".join(map(str.ljust, row, widths))).rstrip())
+    if report and report.keeps_data.get("all") is False and not _is_declared_in_memory(system):
+        _propose_in_memory(system, report)
+
+
+def _is_declared_in_memory(system: ExternalSystem) -> bool:
+    return any(entry.in_memory for entry in system.description.accept)
+
+
+def _propose_in_memory(system: ExternalSystem, report: RestartReport) -> None:
+    """The line is not written, because a store that should persist its data loses it in the same way."""
+    echo(f"A clean restart lost the trial's writes. If the store is meant to be in memory, add to {system.path.name}:")
+    click.echo(f"  {accept_line([{'in_memory': True}], 'The data is only in memory.')}")
+    if report.keeps_data.get("one") is False:
+        echo("So did a restart of n1 alone. If no other replica should have a copy, write `[n1]` instead of `true`.")
 
 
 def problems_of(report: RestartReport) -> list[str]:
@@ -64,6 +79,7 @@ def review_rows(system: ExternalSystem, report: RestartReport | None, has_promot
     if workload.is_for_applications:  # its services have the data
         return rows
     rows += _promises(system, workload)
+    rows += _storage(system, report)
     if len(replicas) > 1:
         rows += _operator_commands(system, has_promoted)
     if healthy and healthy.error_by_function:
@@ -139,6 +155,15 @@ def _promises(system: ExternalSystem, workload: type[Workload]) -> Iterator[Revi
         value = "sequential, checked as causal" if description.consistency == "sequential" else description.consistency
         is_declared = "consistency" in description.model_fields_set
         yield ReviewRow("consistency", value, "declared" if is_declared else "assumed", "consistency")
+
+
+def _storage(system: ExternalSystem, report: RestartReport | None) -> Iterator[ReviewRow]:
+    keeps_data = report.keeps_data.get("all") if report else None
+    if _is_declared_in_memory(system):
+        value = "only in memory, but survived a restart" if keeps_data else "only in memory"
+        yield ReviewRow("data", value, "declared", "accept")
+    elif keeps_data is not None:
+        yield ReviewRow("data", "survives a restart" if keeps_data else "lost at a restart", "measured", "accept")
 
 
 def _operator_commands(system: ExternalSystem, has_promoted: bool) -> Iterator[ReviewRow]:

@@ -49,6 +49,8 @@ _MAX_FIXES = 3
 _MIN_GAIN_SECONDS = 3.0
 """The time that starting replicas together must promise to save, to be worth a trial."""
 _MAX_GUESS_CHARACTERS = 100
+_RELOAD_SECONDS = 3.0
+"""How long a cluster that serves again may take to return its old data."""
 
 _OPTION = re.compile(r"(?<=\s)--?[A-Za-z][\w.-]*")
 _FOUNDING_WORD = re.compile("init|bootstrap|new|create|format|first")
@@ -268,6 +270,8 @@ class RestartReport:
     fix: RestartFix | None = None
     """What makes the replicas return. It has been tried."""
     can_start_together: bool = False
+    keeps_data: dict[str, bool | None] = field(default_factory=dict)
+    """Whether a write has survived the clean restart of `one` replica, and of `all`. None if that could not be read."""
 
 
 def try_in_runner(name: str) -> RestartReport:
@@ -291,7 +295,7 @@ def _try_on(system: ExternalSystem, kept: KeptCluster | None, say: Callable[[str
     with _started(system, system.description, kept) as trial:
         report = RestartReport(write_error=trial.write_error)
         report.healthy = try_operations(system, trial.cluster, trial.probe)
-        report.failure = failure = _first_failure(trial, "restart")
+        report.failure = failure = _first_failure(trial, "restart", keeps_data=report.keeps_data)
         report.has_stopped_all = trial.result.restart_seconds is not None
         report.has_killed = any(shutdown.was_killed for shutdown in trial.shutdowns)
         if failure and kept and kept.copies_before_faults is not None:
@@ -388,14 +392,18 @@ def _first_failure(
     fault: Literal["restart", "kill"],
     is_after_fix: bool = False,
     order: Sequence[Literal["one", "all"]] = ("one", "all"),
+    keeps_data: dict[str, bool | None] | None = None,
 ) -> FailedRestart | None:
-    """Restart the first replica and all. After a fix, they must also replicate as before."""
+    """Restart the first replica and all. After a fix, they must also replicate as before. Fills in `keeps_data`."""
     replicas = trial.cluster.replicas
     for target in order if replicas[1:] else ("one",):
+        keys = list(trial.probe.written_keys)
         try:
             trial.restart(replicas if target == "all" else replicas[:1], fault == "restart", is_after_fix)
         except NotServing as failure:
             return FailedRestart(after=[fault], target=target, exits=failure.exits, error=failure.error)
+        if keeps_data is not None:
+            keeps_data[target if replicas[1:] else "all"] = trial.probe.finds_any(keys, _RELOAD_SECONDS)
     return None
 
 

@@ -44,6 +44,7 @@ def describe(project: Path, arguments: str, **keys: object) -> Path:
 def measured(project: Path, arguments: str, /, **keys: object) -> Measured:
     report = try_restarts(load_external_system(str(describe(project, arguments, **keys))), print)
     assert report.measured and report.measured.restart_seconds is not None
+    assert all(report.keeps_data.values()) and "one" in report.keeps_data
     return report.measured
 
 

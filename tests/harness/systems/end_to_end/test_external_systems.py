@@ -155,6 +155,25 @@ def test_the_output_of_init_for_a_store_in_memory_runs_unchanged(trial: Trial, m
     assert results["faults"]["verified"] == 2
 
 
+@pytest.mark.long
+def test_a_store_in_memory_passes_with_the_line_that_init_proposes(
+    trial: Trial, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (trial.folder / "store.py").write_text(STORE_PROGRAM, "utf-8")
+    (trial.folder / "store.yaml").write_text(STORE_DESCRIPTION, "utf-8")
+    monkeypatch.chdir(trial.folder)
+    code, output = trial.run("check-client", "store.yaml")
+    assert code == 0, output
+    (line,) = re.findall(r"accept: .*", output)
+    with (trial.folder / "store.yaml").open("a") as description:
+        description.write(f"{line}\n")
+    campaign = (
+        "systems: store.yaml\nreplicas: 1\nduration_seconds: 4\nfaults: {kill: {at_seconds: [2], for_seconds: 0.5}}"
+    )
+    results = results_of(trial, with_short_recovery(campaign))
+    assert results["verdict"] == "valid" and results["accepted"]
+
+
 HASTY = """
     async def read(self, key):
         return [found for found in [self.send("GET", key)] if found is not None][0]
