@@ -104,6 +104,14 @@ def test_a_loss_of_everything_is_offered_an_entry_without_a_time():
     assert check_loss(kill(9, ALL), second_key, **yaml.safe_load(line)).verdict == "valid"
 
 
+def test_the_oldest_lost_write_counts_even_if_it_was_overwritten_later():
+    overwritten = [*write(1, 2, key="y"), *read(13, None, key="y", on="n1"), *write(14, 3, key="y", on="n1")]
+    assert (
+        check_loss(kill(9, ALL), overwritten, at=8, accept=()).entries
+        == "accept: [{in_memory: true, reason: known bug}]"
+    )
+
+
 @pytest.mark.parametrize("stop", [kill(9, ALL, power=True), kill(9)], ids=["power loss", "one replica"])
 def test_no_time_is_offered_if_even_the_oldest_write_was_lost(stop):
     checked = check_loss(stop, accept=())

@@ -309,7 +309,9 @@ class Revision:
         What the last reads have missed is also listed under their keys.
         """
         needs: dict[int | str, list[Behavior | None]] = defaultdict(list)
-        gone = self._gone
+        gone = {
+            change for seen, missed in self._unmatched.items() if seen in self._last_observations for change in missed
+        }
         lossy = {loss.behavior.name for change in gone for loss in self._losses(change)[:1]}
         for seen, missed in self._unmatched.items():
             acknowledged = [change for change in missed if change.operation and change.operation.type == "ok"]
@@ -325,17 +327,12 @@ class Revision:
         return needs
 
     @cached_property
-    def _gone(self) -> set[CellChange]:
-        """The changes that the last reads have missed, and that no entry accepts."""
-        misses = self._unmatched.items()
-        return {change for seen, missed in misses if seen in self._last_observations for change in missed}
-
-    @cached_property
     def _unbounded_events(self) -> set[Disruption]:
         """The events that have lost even the oldest writes, so that the run shows no bound for `within_seconds`."""
         writes = (operation for operation in self._operations if operation.type == "ok" and not _only_reads(operation))
         first_ns = min((write.return_ns or 0 for write in writes), default=0)
-        losses = (loss for change in self._gone for loss in self._losses(change)[:1])
+        missed = {change for changes in self._unmatched.values() for change in changes}
+        losses = (loss for change in missed for loss in self._losses(change)[:1])
         return {
             event
             for behavior, event in losses
