@@ -149,7 +149,7 @@ def run_command(
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             for case in cases:
                 click.echo(f"--- # {case.case}")
-                click.echo(case.as_yaml(), nl=False)
+                click.echo(case.without_symptoms().as_yaml(), nl=False)
             return
         from rashomon.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
         from rashomon.harness.report.junit import entries_of

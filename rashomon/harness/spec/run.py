@@ -434,6 +434,12 @@ class RunSpec(ExtensibleSpec):
         names = self.system.name, *self.system.bugs, self.machine, self.workload.name, *faults, *self.checks.checkers
         yield from (name for name in dict.fromkeys(names) if source_of(name).is_external)
 
+    def without_symptoms(self) -> RunSpec:
+        """Return the spec without its copies of the accepted files, which would fill most of a listing of many cases."""
+        return self.model_copy(
+            update={"accept": [entry.model_copy(update={"symptoms": None}) for entry in self.accept]}
+        )
+
     def as_yaml(self) -> str:
         """Return the spec as YAML, in the format of `run.yaml`."""
         data = {"format": FORMAT, **self.model_dump(mode="json")}
