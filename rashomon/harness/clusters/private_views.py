@@ -8,6 +8,7 @@ connection needs the socket's own inode.
 
 from __future__ import annotations
 
+import json
 import os
 import secrets
 import shutil
@@ -15,12 +16,14 @@ import stat
 import subprocess
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.disks.files import cache_directories
+from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.executables.private_files import COVERED, can_rename_directories, copy_permissions
 from rashomon.harness.systems.death import last_line
 
@@ -127,6 +130,14 @@ class PrivateViews(NamedTuple):
         names = [str(self.project), os.path.expanduser("~"), tempfile.gettempdir(), *_WRITTEN_DIRECTORIES]  # noqa: PTH111
         names += filter(None, [os.environ.get("XDG_RUNTIME_DIR")])
         return [Path(name).resolve() for name in names if os.path.isdir(name)]  # noqa: PTH112 (it never raises)
+
+
+@contextmanager
+def with_private_files(command: Sequence[str], project: Path) -> Iterator[list[str]]:
+    """Yield the command line that runs a command outside any cluster, and discards its changes. Raises `ClusterError`."""
+    with tempfile.TemporaryDirectory(prefix="rashomon-view-") as directory:
+        view = PrivateViews(Path(directory), project, data_paths=()).new_view("changes") | {"in_memory": True}
+        yield [*executable_command("private_files"), json.dumps(view), *command]
 
 
 def _copy_layer(source: Path, target: Path) -> None:

@@ -14,13 +14,17 @@ import signal
 import subprocess
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 
 from rashomon.common.errors import BadInput
 from rashomon.common.files import is_code
 from rashomon.common.text import join_names, shorten
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.hosts.script_process import SUPERVISED
+from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
+from rashomon.harness.clusters.private_views import with_private_files
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.compose.system import ComposeSystem
@@ -85,23 +89,27 @@ def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> s
 
 
 def _version_line(command: str, directory: Path, variables: Environment) -> str:
-    """Run a command, and return its first line with a version number, or else its first line. Empty if it fails."""
-    with suppress(OSError, subprocess.TimeoutExpired), TemporaryFile() as output:
-        process = subprocess.Popen(
-            ["sh", "-euc", command],
+    """Run a command, and return its first line with a version number, or else its first line. Empty if it fails.
+
+    The command gets private files, unless the machine has no namespaces. It does not outlive this process.
+    """
+    shell = [*SUPERVISED, "sh", "-euc", command]
+    isolated = nullcontext(shell) if why_no_namespaces() else with_private_files(shell, directory.resolve())
+    with suppress(OSError, ClusterError, subprocess.TimeoutExpired), isolated as arguments, TemporaryFile() as output:
+        with subprocess.Popen(
+            arguments,
             cwd=directory,
             env={**os.environ, **variables},
-            stdin=subprocess.DEVNULL,
+            stdin=subprocess.PIPE,
             stdout=output,
             stderr=output,
             start_new_session=True,
-        )
-        try:
-            process.wait(_TIMEOUT_SECONDS)
-        finally:
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
+        ) as process:
+            try:
+                process.wait(_TIMEOUT_SECONDS)
+            finally:
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(process.pid, signal.SIGKILL)
         output.seek(0)
         lines = output.read(_MAX_OUTPUT_BYTES).decode("utf-8", "replace").strip().splitlines()
         if process.returncode == 0 and lines:

@@ -77,8 +77,8 @@ class Description(DescriptionPart):
     version: str = Field(
         default="",
         description="A shell command that prints the product's version, such as `etcd --version`. It runs before each run "
-        "on real replicas, on this machine, in the directory of the description, with `$HERE`, `$PYTHON` and the options. "
-        "By default, a run stores the name and checksum of the program, or the image of a Compose service.",
+        "on real replicas, on this machine, with private files, in the directory of the description, with `$HERE`, `$PYTHON` "
+        "and the options. By default, a run stores the name and checksum of the program, or the image of a Compose service.",
     )
     client: str = Field(
         default="",

@@ -2,6 +2,9 @@
 
 import hashlib
 import os
+import socket
+import subprocess
+import sys
 
 import pytest
 
@@ -9,6 +12,8 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.product_version import product_versions, propose_version_command
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
+from tests.support import ROOT
+from tests.support.wired import require_networks
 
 CHECKSUM = f"store.py with SHA-256 {hashlib.sha256(b'pass').hexdigest()[:12]}"
 
@@ -32,6 +37,39 @@ def test_the_version_comes_from_the_command_or_the_program(tmp_path, line, versi
     client = 'http: {port: 1, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}}'
     (tmp_path / "a.yaml").write_text(f"run: exec $PYTHON $HERE/store.py\noptions: {{release: 1.2.3}}\n{client}\n{line}")
     assert versions_of(tmp_path) == version
+
+
+def describe(project, version):
+    client = 'http: {port: 1, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}}'
+    (project / "a.yaml").write_text(f"run: exec server\n{client}\nversion: {version}")
+
+
+@pytest.mark.long
+def test_the_version_command_has_private_files(tmp_path, tmp_path_factory):
+    require_networks()
+    outside = tmp_path_factory.mktemp("outside")
+    (tmp_path / "records").write_text("1.0")
+    describe(tmp_path, f"touch {outside}/new; echo .7 >> records; cat $HERE/records; rm records")
+    assert versions_of(tmp_path) == {"product": "1.0.7"}
+    assert (tmp_path / "records").read_text() == "1.0"
+    assert not any(outside.iterdir())
+
+
+@pytest.mark.long
+def test_the_version_command_does_not_outlive_a_killed_run(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(60)
+        (tmp_path / "wait.py").write_text(f"import socket\nsocket.create_connection({server.getsockname()}).recv(1)")
+        describe(tmp_path, "$PYTHON wait.py")
+        code = f"import pathlib, {__name__} as tests; tests.versions_of(pathlib.Path({str(tmp_path)!r}))"
+        with subprocess.Popen(
+            [sys.executable, "-c", code], cwd=ROOT, env={**os.environ, "TMPDIR": str(tmp_path)}
+        ) as run:
+            connection, _ = server.accept()
+            run.kill()
+        with connection:
+            connection.settimeout(60)
+            assert connection.recv(1) == b""
 
 
 def test_a_second_program_is_named_although_there_is_a_version_command(tmp_path):

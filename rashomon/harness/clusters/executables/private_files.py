@@ -9,7 +9,8 @@ stub. `/` cannot be replaced, so it stays read-only, and only its entries get ov
 
 Only in the overlays of root can a directory of the lower layer be renamed. For any other user, that fails with EXDEV.
 
-`inside.py` imports this file, so it uses only the standard library. The view is a JSON object with these keys:
+`inside.py` imports this file, so it uses only the standard library. As a program, it takes a view and a command, and runs
+the command in that view, with the machine's network. The view is a JSON object with these keys:
 
     changes     the directory that receives the changes
     cluster     the directory of the cluster, which stays writable. It contains `changes` and `work`
@@ -28,11 +29,13 @@ These keys are optional:
 from __future__ import annotations
 
 import ctypes
+import json
 import os
 import re
 import shutil
 import stat
 import struct
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
@@ -46,7 +49,8 @@ SCRATCH = "scratch"
 COVERED = "covered"
 """The file in `work` that lists the real directories that have a separate overlay, separated by null bytes."""
 _ROOT = Path("/")
-_MS_REMOUNT, _MS_BIND, _MS_REC = 0x20, 0x1000, 0x4000
+_CLONE_NEWNS, _CLONE_NEWUSER = 0x00020000, 0x10000000
+_MS_REMOUNT, _MS_BIND, _MS_REC, _MS_PRIVATE = 0x20, 0x1000, 0x4000, 0x40000
 _MOUNT_SETATTR, _AT_FDCWD, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, -100, 0x8000, 1
 _OPTIONS = "index=off,xino=off,metacopy=off,volatile"
 """A volatile overlay completes syncs at once. Any other overlay would sync the whole disk whenever its replica is killed."""
@@ -246,3 +250,25 @@ def _set_read_only(path: Path, is_read_only: bool) -> None:
     if _libc.syscall(_MOUNT_SETATTR, _AT_FDCWD, bytes(path), _AT_RECURSIVE, attributes, ctypes.c_size_t(32)):
         code = ctypes.get_errno()
         raise OSError(code, f"cannot change the mount of {path}: {os.strerror(code)}; {_REQUIREMENT}")
+
+
+def _enter_own_mounts() -> None:
+    """Enter a new mount namespace. An unprivileged user needs a user namespace for that, and keeps the same ID in it."""
+    user = os.geteuid()
+    group = os.getegid()
+    if _libc.unshare(_CLONE_NEWNS | (_CLONE_NEWUSER if user else 0)):
+        code = ctypes.get_errno()
+        raise OSError(code, f"cannot create a mount namespace: {os.strerror(code)}")
+    if user:
+        for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
+            Path("/proc/self", name).write_text(text, "ascii")
+    _mount(Path("none"), _ROOT, None, _MS_REC | _MS_PRIVATE)
+
+
+def main() -> None:
+    view, *command = sys.argv[1:]
+    directory = Path.cwd()
+    _enter_own_mounts()
+    mount_view(json.loads(view))
+    os.chdir(directory)
+    os.execvp(command[0], command)

@@ -33,7 +33,7 @@ from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess,
 from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks
 from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
-from rashomon.harness.clusters.hosts.script_process import ScriptProcess
+from rashomon.harness.clusters.hosts.script_process import SUPERVISED, ScriptProcess
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.clusters.records import records
@@ -52,13 +52,6 @@ _EXIT_NOT_RUNNING = 125
 """The exit code of a script whose container is down or paused. Unlike 126 and 127, it does not blame the script."""
 _SHELL_WORDS = 4
 """The number of words in `sh -euc SCRIPT sh`, which precede the arguments of a script."""
-_SUPERVISED = (
-    *("sh", "-c"),
-    'exec 3<&0; (read -r _ <&3; kill -s KILL 0) >/dev/null 2>&1 & "$@" </dev/null 3<&-; code=$?; '
-    "{ kill $!; wait $!; } 2>/dev/null; exit $code",
-    "sh",
-)
-"""Runs a command, and kills its process group when standard input closes. Killing `docker exec` would leave it running."""
 
 
 class Services(DockerHost):
@@ -377,14 +370,14 @@ class Services(DockerHost):
         if name == "setup":
             environment = {**environment, **programs.environment}
             directory = programs.folder
-            command = [*_SUPERVISED, *command]
+            command = [*SUPERVISED, *command]
         elif (state := self.state(place.replica)) == "up":
             variables = [f"--env={key}={value}" for key, value in programs.environment.items()]
             container = self.container(place.replica).id
             if wrapped := command[_SHELL_WORDS:]:
-                command = [*_SUPERVISED, *command[:_SHELL_WORDS], "docker", "exec", *variables, container, *wrapped]
+                command = [*SUPERVISED, *command[:_SHELL_WORDS], "docker", "exec", *variables, container, *wrapped]
             else:
-                command = ["docker", "exec", "--interactive", *variables, container, *_SUPERVISED, *command]
+                command = ["docker", "exec", "--interactive", *variables, container, *SUPERVISED, *command]
         else:
             command = ["sh", "-c", f"echo {place.replica} is {state}; exit {_EXIT_NOT_RUNNING}"]
 

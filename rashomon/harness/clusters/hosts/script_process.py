@@ -11,6 +11,13 @@ from rashomon.common.files import read_end
 from rashomon.harness.systems.death import last_output_of
 from rashomon.secrets.redact import redact
 
+SUPERVISED = (
+    *("sh", "-c"),
+    'exec 3<&0; (read -r _ <&3; kill -s KILL 0) >/dev/null 2>&1 & "$@" </dev/null 3<&-; code=$?; '
+    "{ kill $!; wait $!; } 2>/dev/null; exit $code",
+    "sh",
+)
+"""Runs a command, and kills its process group when standard input closes. Killing `docker exec` would leave it running."""
 _OUTPUT_BYTES = 65_536
 _QUOTED_LINES = 3
 
