@@ -50,8 +50,8 @@ class KnownSecrets:
     @cached_property
     def _short_pattern(self) -> re.Pattern[str] | None:
         short = [value for value in self.values if len(value) < MIN_SECRET_LENGTH and self.is_distinctive(value)]
-        before = r"(?:(?<![^\W_])(?<!\d[.:])|(?<=\s-[A-Za-z])|(?<=\\[nt]))"
-        return re.compile(rf"{before}(?:{_any_of(short)})(?![^\W_]|\.\d)") if short else None
+        longest_first = sorted(short, key=len, reverse=True)
+        return re.compile("|".join(map(as_whole_word, longest_first)), re.ASCII) if short else None
 
     @cached_property
     def indistinct_values(self) -> frozenset[str]:
@@ -87,6 +87,13 @@ def spellings(secrets: Iterable[str]) -> set[str]:
         for data in [secret.encode("utf-8", "replace")]
         for spelling in (secret, quote(data, ""), quote_plus(data), *_escaped(secret, data), data.hex())
     }
+
+
+def as_whole_word(secret: str) -> str:
+    """Return a pattern for a short secret that is no part of a word or a number, unless it follows `-p` or `\\n`."""
+    word = re.escape(secret)
+    before = rf"(?:(?<![^\W_]{word})(?<!\d[.:]{word})|(?<=\s-[A-Za-z]{word})|(?<=\\[nt]{word}))"
+    return rf"{word}{before}(?![^\W_]|\.\d)"
 
 
 def _any_of(texts: Iterable[str]) -> str:

@@ -1,192 +1,308 @@
-"""Finds the secrets in a block of a log, and the few lines that have to be parsed because their secrets depend on context.
+"""Redacts the blocks of a log, in a time that is proportional to their size.
 
-Parsing a line takes 10 to 600 microseconds, while a search for a literal takes about a nanosecond for each byte. Every pattern
-here therefore begins with a literal, and is a necessary condition for a pattern of `text.py` or `known.py`. A new place there
-needs a marker here. `tests/secrets/test_logs.py` compares the result with the redaction of every single line.
+Most secrets are certain from their name and value, and those of a frequent name are replaced all at once. The few other lines
+that may have a secret are parsed. Once the `LogBudget` is spent, a line is instead hidden from its first possible secret on.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from functools import lru_cache
+from itertools import chain, islice
 
-from rashomon.secrets.known import MIN_SECRET_LENGTH, PASSWORD_MARKERS, KnownSecrets, spellings
-from rashomon.secrets.names import NAME_PART, can_be_secret
-from rashomon.secrets.text import AFTER_BEARER, has_secret_name, named_places, occurrences
+from rashomon.secrets import log_patterns as patterns
+from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, as_whole_word, spellings
+from rashomon.secrets.log_budget import LOOKUP, MATCH, SETTING, LogBudget, cost_of_parsing
+from rashomon.secrets.names import can_be_secret
+from rashomon.secrets.text import HIDDEN, has_secret_name, merged, named_places, occurrences
 
-_NAME_BYTES = rb"[\w.\x80-\xff-]"
-_SIMPLE_VALUE = re.compile(
-    rb"""(?:(?<==)>)?[ \t]*(?:(")?(?>(?:basic|bearer|apikey|token) +|)"""
-    rb"""(?P<generated>(?=[a-z_-]{0,40}+\d)[a-z\d][\w+=-]{21,2000}+(?:\.[\w+=-]{8,1000}+){0,2})(?(1)"|(?=,?\s|"))"""
-    rb"""|"[^"\\\n]*"|(?>(?:basic|bearer|apikey|token) +|)[\w.,;&}\]=/+~-]{1,500}+(?![^\s"']))"""
-)
-"""Matches a value whose end does not depend on the rest of the line.
-
-A `generated` token is too long to be a switch, a version or the name of a file, so `_ANY_GENERATED` can stand for it.
-The scheme is an atomic group because early releases of Python 3.11 mismatch a group with a possessive quantifier.
-"""
-_ANY_GENERATED = b"0123456789abcdef0123456789abcdef"
-_BEARER = re.compile(rb"Bearer(?<![\w\x80-\xff]Bearer)%b(?![\x80-\xff])" % AFTER_BEARER.encode())
-"""Matches a token that is not next to a character outside ASCII, which may be a letter. Other tokens have a marker."""
-_NAME_ENDS = [
-    re.compile(rb"""%b%b{0,320}+(?=(\\?["']?[ \t]*[=:]))""" % (part, _NAME_BYTES))
-    for part in NAME_PART.encode().split(b"|")
-]
-_ONLY_NAMES = bytes(byte if re.match(_NAME_BYTES, bytes([byte])) else ord(" ") for byte in range(256))
-_MARKERS = [
-    re.compile(marker)
-    for marker in (
-        rb"""://[^/\s:@]*:[^/\s"]+@""",
-        rb""":[^\s:/,"']+@(?!\d+\])""",
-        rb"identified (?:by|using|with|via)",
-        rb"""pass(?:word(?: for |[ (]+e?[\\'"$]|>)|wd>)""",
-        rb"secret>",
-        rb"token>",
-        rb"hook(?:s\.|(?<=webhook))",
-        rb"bearer (?:(?<=[\x80-\xff]bearer )| *+[!-~]{0,4096}+[\x80-\xff!-~])",
-        rb"private key",
-        rb"loginmodule",
-        rb"into[^\w][^(\n]{0,400}\([^()\n]*(?:pass|phrase|pw|pin(?![a-z]))",
-    )
-]
-"""The markers of the places that have no name, in lower case."""
-_PASSWORD_MARKERS = [re.compile(marker.encode()) for marker in PASSWORD_MARKERS]
-_NAME_KEYS = (rb"(?<![^\s,])user=", rb"(?<![^\s,])db=", b'"user":"', b'"user": "', b'"dbname":"', b'"dbname": "')
-"""What precedes the names of the user and the database in each line of a database's log."""
-_DEPENDS_ON_DIGITS = [re.compile(marker) for marker in (rb"auth2", rb"\(\)\s*\{", rb"function ")]
-"""The syntax of scripts in which it matters which digit is used, such as the parameter `$2` of a function."""
+_HIDDEN = HIDDEN.encode()
 _NOT_IN_A_LOG = re.compile(r"[\ud800-\udc7f\udd00-\udfff]")
 """The surrogates that JSON can spell, but that stand for no byte."""
+_SEPARATOR = re.compile(rb"""[\s"'&@]""")
 _MIN_LONG_TOKEN = 16
+_PIECE_BYTES = 7
 _MAX_FEW_SHAPES = 200
 """With more, searching the distinct shapes of a block first may cost more than it saves."""
+_SAMPLE_BYTES = 2048
+_MIN_SAMPLED_BLOCK_BYTES = 64 * 1024
+_MAX_LEAD_INS = 6
+_MAX_LEAD_IN_BYTES = 60
+_MAX_REMEMBERED = 2**14
+
+_Span = tuple[int, int]
+_Pattern = re.Pattern[bytes]
+
+
+@dataclass
+class _Found:
+    """What has been found in a block. A line is given by the position of its first byte."""
+
+    spans: list[_Span] = field(default_factory=list)
+    """The secrets that are certain."""
+    unclear: list[int] = field(default_factory=list)
+    """The positions from which a line may have further secrets."""
+    scripts: set[int] = field(default_factory=set)
+    """The lines that may have an ordinary word as a password."""
+    skipped: list[_Pattern] = field(default_factory=list)
+    """The patterns whose matches the budget has not covered."""
 
 
 class LogSearch:
-    """Searches blocks of whole lines. A line is given by the position of its first byte."""
+    """Redacts the blocks of whole lines of one log. `redact_line` parses a single line."""
 
-    def __init__(self, known: KnownSecrets, issued: Collection[str]) -> None:
+    def __init__(self, known: KnownSecrets, issued: Collection[str], redact_line: Callable[[bytes], bytes]) -> None:
+        self._redact_line = redact_line
+        self._budget = LogBudget()
         distinctive = known.values - known.indistinct_values
-        values = spellings(distinctive).union(distinctive, issued)
-        unusual = {value for value in values if len(value) < MIN_SECRET_LENGTH or "\n" in value}
-        self._need_context = [re.compile(re.escape(text)) for text in _encoded([*unusual, "_variables: {"])]
+        values = spellings(distinctive).union((value.strip("\n") for value in distinctive), issued) - {""}
+        short = {value for value in values if len(value) < MIN_SECRET_LENGTH}
+        long_tokens = {token for token in issued if len(token) >= _MIN_LONG_TOKEN and "\n" not in token}
+        self._tokens = _TokenIndex(_encoded(long_tokens))
+        self._values = _encoded(value for value in values - short - long_tokens if "\n" not in value)
+        self._values.sort(key=len, reverse=True)
+        self._short_values = [re.compile(pattern) for pattern in _encoded(map(as_whole_word, sorted(short)))]
 
-        # There can be thousands of tokens, so their search looks for long words that consist of their characters.
-        long_tokens = {token for token in issued if len(token) >= _MIN_LONG_TOKEN}
-        self._values = _encoded(values - unusual - long_tokens)
-        tokens = _encoded(long_tokens - unusual)
-        alphabet = set(b"".join(tokens))
-        self._tokens_by_start: dict[bytes, list[bytes]] = {}
-        for token in tokens:
-            self._tokens_by_start.setdefault(token[:MIN_SECRET_LENGTH], []).append(token)
-        self._token_length = min(map(len, tokens), default=0)
-        self._only_token_bytes = bytes(ord("x" if byte in alphabet else " ") for byte in range(256))
-
-        ordinary = _encoded(known.indistinct_values)
-        self._ordinary_words = [re.compile(_unless_name(word)) for word in ordinary]
-        digits = bytes(set(b"0123456789").difference(b"".join(ordinary)))
+        self._ordinary = sorted(_encoded(known.indistinct_values))
+        self._ordinary_words = [patterns.unless_name(word) for word in self._ordinary]
+        digits = bytes(set(b"0123456789").difference(b"".join(self._ordinary)))
         self._same_digits = bytes.maketrans(digits, digits[-1:] * len(digits))
+        self._pattern_by_lead_in: dict[bytes, _Pattern] = {}
+        self._is_secret_name = lru_cache(_MAX_REMEMBERED)(self._decide_name)
+        self._secret_span = lru_cache(_MAX_REMEMBERED)(self._decide_setting)
+        self._is_harmless = lru_cache(_MAX_REMEMBERED)(lambda shape: self._parse(shape) == shape)
 
-    def lines_to_parse(self, block: bytes) -> set[int]:
-        """Return the lines that neither their `shape` nor the spans that were found can stand for."""
-        lines = _lines_matching(self._need_context, block)
-        if self._ordinary_words and (scripts := _lines_matching(_DEPENDS_ON_DIGITS, block.lower())):
-            lines |= scripts & _lines_matching(self._ordinary_words, block)
-        return lines
+    def redact(self, block: bytes) -> bytes:
+        """Return a block without its secrets. It keeps its number of lines."""
+        self._budget.add_block(len(block))
+        block, known_spans = self._known_secrets(self._without_frequent_secrets(block))
+        found = self._places(block) if self._may_have_places(block) else _Found()
+        edits = self._edit_lines(block, found)
+        edits += ((start, end, _HIDDEN) for start, end in merged([*known_spans, *found.spans]))
+        parts: list[bytes] = []
+        copied = 0
+        for start, end, replacement in sorted(edits, key=lambda edit: edit[0]):
+            if start >= copied:  # a parsed line replaces the spans within it
+                parts += block[copied:start], replacement
+                copied = end
+        parts.append(block[copied:])
+        return _without_line_ends(b"".join(parts), found.skipped)
 
-    def places(self, block: bytes) -> tuple[list[tuple[int, int]], set[int]]:
-        """Return the spans of the secrets that are certain from their places, and the lines that may have further places.
+    def _without_frequent_secrets(self, block: bytes) -> bytes:
+        """Hide the values after each name that repeatedly precedes a secret in the first lines of a large block."""
+        if len(block) < _MIN_SAMPLED_BLOCK_BYTES:
+            return block
+        sample = block[: block.rfind(b"\n", 0, _SAMPLE_BYTES) + 1]
+        for lead_in, pattern in self._pattern_by_lead_in.items():
+            sample = pattern.sub(lead_in + _HIDDEN, sample)
+        starts = (start for start, _ in self._places(sample).spans)
+        lead_ins = (patterns.LEAD_IN.search(sample, max(0, start - _MAX_LEAD_IN_BYTES), start) for start in starts)
+        counts = Counter(lead_in[0] for lead_in in lead_ins if lead_in)
+        for lead_in, count in counts.most_common(_MAX_LEAD_INS - len(self._pattern_by_lead_in)):
+            if count > 1:
+                self._pattern_by_lead_in[lead_in] = patterns.value_after(lead_in)
+        for value in filter(_SEPARATOR.search, self._values):  # otherwise only its first word would be hidden
+            block = block.replace(value, _HIDDEN)
+        for lead_in, pattern in self._pattern_by_lead_in.items():
+            block = pattern.sub(lead_in + _HIDDEN, block)
+        return block
 
-        Such a line has none if its `shape` has none.
-        """
-        lowered = block.lower()
-        spans, unclear = _named_secrets(block, lowered)
-        spans += (match.span(1) for match in _BEARER.finditer(block) if can_be_secret(match[1].decode(), "token"))
-        lines = _lines_matching(_MARKERS, lowered) | _line_starts(block, unclear)
-        if with_word := _lines_matching(self._ordinary_words, block):
-            lines |= with_word & _lines_matching(_PASSWORD_MARKERS, lowered)
-        return spans, lines
+    def _matches(self, searched: Sequence[_Pattern], text: bytes, cost: int) -> list[re.Match[bytes]] | None:
+        """Return the matches of all patterns, or None if the budget does not cover the `cost` of each."""
+        matches = chain.from_iterable(pattern.finditer(text) for pattern in searched)
+        affordable = list(islice(matches, self._budget.remaining // cost + 1))
+        return affordable if self._budget.spend(len(affordable) * cost) else None
 
-    def may_have_places(self, block: bytes) -> bool:
+    def _known_secrets(self, block: bytes) -> tuple[bytes, list[_Span]]:
+        """Return a block and the spans of the known secrets in it. If they are too many, they are replaced at once."""
+        count_by_value = {value: block.count(value) for value in self._values if value in block}
+        short = self._matches(self._short_values, block, LOOKUP)
+        if short is not None and self._budget.spend(sum(count_by_value.values()) * LOOKUP):
+            spans = [*occurrences(count_by_value, block), *(match.span() for match in short)]
+            return block, [*spans, *self._tokens.spans(block)]
+        for value in count_by_value:
+            block = block.replace(value, _HIDDEN)
+        for pattern in self._short_values:
+            block = pattern.sub(_HIDDEN, block)
+        return block, list(self._tokens.spans(block))
+
+    def _may_have_places(self, block: bytes) -> bool:
         """Return False for a block whose lines have only a few shapes, none of which has the place of a secret."""
-        shapes = set(self.shape(block).split(b"\n"))
-        return len(shapes) > _MAX_FEW_SHAPES or any(self.places(b"\n".join(shapes)))
+        first_shapes = self._shape(block[: 4 * _SAMPLE_BYTES]).split(b"\n")
+        if len(set(first_shapes)) > len(first_shapes) // 2:
+            return True
+        shapes = set(self._shape(block).split(b"\n"))
+        if len(shapes) > _MAX_FEW_SHAPES or sum(map(len, shapes)) > len(block) // 8:
+            return True
+        return self._places(b"\n".join(sorted(shapes))) != _Found()
 
-    def known_spans(self, block: bytes) -> Iterator[tuple[int, int]]:
-        """Yield the start and the end of each known secret that is hidden wherever it is."""
-        yield from occurrences(self._values, block)
-        if not self._tokens_by_start:
-            return
-        for word in re.finditer(b"x" * self._token_length + b"+", block.translate(self._only_token_bytes)):
-            for start in range(word.start(), word.end() - self._token_length + 1):
-                for token in self._tokens_by_start.get(block[start : start + MIN_SECRET_LENGTH], ()):
-                    if block.startswith(token, start):
-                        yield start, start + len(token)
-
-    def shape(self, line: bytes) -> bytes:
+    def _shape(self, line: bytes) -> bytes:
         """Return a line with all its digits made equal. Most lines of a log differ only in their times and numbers."""
         return line.translate(self._same_digits)
 
+    def _places(self, block: bytes) -> _Found:
+        found = _Found()
+        lowered = patterns.searched_form(block)
 
-def _named_secrets(block: bytes, lowered: bytes) -> tuple[list[tuple[int, int]], list[int]]:
-    """Return the spans of the secrets after a name and a sign, and the positions where the rest of the line matters."""
-    spans, unclear = [], []
-    names = block.translate(_ONLY_NAMES)
-    for match in (match for pattern in _NAME_ENDS for match in pattern.finditer(lowered)):
-        start = names.rfind(b" ", 0, match.start()) + 1
-        if not _is_secret_name(names[start : match.end()]):
-            continue
-        if not (value := _SIMPLE_VALUE.match(lowered, match.end(1))):
-            unclear.append(start)
-        elif value["generated"]:
-            begin, end = value.span("generated")
-            if _secret_span(block[start:begin] + _ANY_GENERATED + block[end : end + 1]):
-                spans.append((begin, end))
-        elif span := _secret_span(block[start : value.end() + 1]):  # the next character tells a setting from a sentence
-            spans.append((start + span[0], start + span[1]))
-    return spans, unclear
+        possible = patterns.possible_in(lowered, [*patterns.NAME_ENDS, *patterns.MARKERS])
+
+        def matches(searched: Sequence[_Pattern]) -> Iterator[re.Match[bytes]]:
+            for pattern in searched:
+                affordable = self._matches([pattern], lowered, MATCH)
+                if affordable is None:
+                    found.skipped.append(pattern)
+                yield from affordable or ()
+
+        for login in matches([patterns.LOGIN]) if b"@" in block else ():
+            if login["password"]:
+                found.spans.append(login.span("password"))
+            else:
+                found.unclear.append(login.start() + 1)
+        self._add_named_secrets(
+            block, lowered, list(matches([end for end in patterns.NAME_ENDS if end in possible])), found
+        )
+        found.unclear += (
+            marker.start() for marker in matches([marker for marker in patterns.MARKERS if marker in possible])
+        )
+        self._add_bearer_tokens(block, found)
+        self._add_scripts(block, lowered, found)
+        return found
+
+    def _add_named_secrets(self, block: bytes, lowered: bytes, ends: list[re.Match[bytes]], found: _Found) -> None:
+        names = block.translate(patterns.ONLY_NAMES) if ends else b""
+        for name_end in ends:
+            start = names.rfind(b" ", 0, name_end.start()) + 1
+            if not self._is_secret_name(names[start : name_end.end()]):
+                continue
+            # The characters around a setting tell it from a sentence, and a counter from a token in a URL.
+            before = start and start - 1
+            if not (value := patterns.SIMPLE_VALUE.match(lowered, name_end.end(1))):
+                found.unclear.append(name_end.end(1))
+            elif value["generated"]:
+                begin, end = value.span("generated")
+                if self._secret_span(block[before:begin] + patterns.ANY_GENERATED + block[end : end + 1]):
+                    found.spans.append((begin, end))
+            elif span := self._secret_span(block[before : value.end() + 1]):
+                found.spans.append(value.span("value") if span is True else (before + span[0], before + span[1]))
+
+    def _decide_name(self, word: bytes) -> bool:
+        if not self._budget.spend(cost_of_parsing(len(word), is_script=False)):
+            return True
+        return has_secret_name(word.decode("utf-8", "surrogateescape") + "=")
+
+    def _decide_setting(self, setting: bytes) -> _Span | bool:
+        """Return the bytes to hide in a name with its sign and value, False for none, or True if the budget is spent."""
+        if not self._budget.spend(cost_of_parsing(len(setting), is_script=False)):
+            return True
+        text = setting.decode("utf-8", "surrogateescape")
+        place = next(named_places(text, is_prose=True), None)
+        if place and place.is_literal:
+            before, value = map(len, _encoded([text[: place.start], place.value]))
+            return before, before + value
+        return False
+
+    def _add_bearer_tokens(self, block: bytes, found: _Found) -> None:
+        tokens = self._matches([patterns.BEARER], block, LOOKUP)
+        if tokens is None:
+            found.skipped.append(re.compile(b"bearer "))
+        for token in tokens or ():
+            if token["generated"] or not self._budget.spend(SETTING) or can_be_secret(token[2].decode(), "token"):
+                found.spans.append(token.span(2))
+
+    def _add_scripts(self, block: bytes, lowered: bytes, found: _Found) -> None:
+        if not any(word.search(block) for word in self._ordinary_words):
+            return
+        words = self._matches(self._ordinary_words, block, MATCH)
+        markers = None if words is None else self._matches(patterns.SCRIPT_MARKERS, lowered, LOOKUP)
+        if markers is None or words is None:
+            self._skip_scripts(lowered, found)
+        else:
+            with_word = _first_by_line(block, (word.start() for word in words))
+            found.scripts = with_word.keys() & _first_by_line(block, (marker.start() for marker in markers))
+
+    def _skip_scripts(self, lowered: bytes, found: _Found) -> None:
+        words = [word for word in self._ordinary if word.lower() in lowered]
+        markers = patterns.possible_in(lowered, patterns.SCRIPT_MARKERS)
+        found.skipped += (patterns.after_marker(word, marker) for word in words for marker in markers)
+
+    def _edit_lines(self, block: bytes, found: _Found) -> list[tuple[int, int, bytes]]:
+        """Return the replacements of the lines that are parsed, and add the ends of the other unclear lines to the spans."""
+        unclear_by_line = _first_by_line(block, found.unclear)
+        edits = []
+        shapes = set()
+        has_unparsed_script = False
+        for start in sorted(found.scripts.union(unclear_by_line)):
+            end = block.find(b"\n", start) + 1 or len(block)
+            line = block[start:end]
+            shape = self._shape(line)
+            # For its first line, parsing a shape would only double the work.
+            if shape in shapes and not patterns.NEEDS_PARSING.search(line) and self._is_harmless(shape):
+                continue
+            shapes.add(shape)
+            if (parsed := self._parse(line)) is not None:
+                edits.append((start, end, parsed))
+                continue
+            has_unparsed_script |= start in found.scripts
+            if start in unclear_by_line:
+                found.spans.append((unclear_by_line[start], end - line.endswith(b"\n")))
+        if has_unparsed_script:
+            self._skip_scripts(block.lower(), found)
+        return edits
+
+    def _parse(self, line: bytes) -> bytes | None:
+        """Return a redacted line, or None if the budget does not cover it."""
+        is_script = any(word in line for word in self._ordinary)
+        return self._redact_line(line) if self._budget.spend(cost_of_parsing(len(line), is_script=is_script)) else None
+
+
+class _TokenIndex:
+    """Finds thousands of long tokens, by looking up short pieces of those words of a block that could contain one."""
+
+    def __init__(self, tokens: Sequence[bytes]) -> None:
+        alphabet = set(b"".join(tokens))
+        self._only_token_bytes = bytes(ord("x" if byte in alphabet else " ") for byte in range(256))
+        self._min_length = min(map(len, tokens), default=0)
+        self._step = min(self._min_length, 2 * _MIN_LONG_TOKEN) - _PIECE_BYTES + 1
+        self._tokens_by_piece: dict[bytes, list[tuple[int, bytes]]] = {}
+        for token in tokens:
+            for offset in range(self._step):
+                self._tokens_by_piece.setdefault(token[offset : offset + _PIECE_BYTES], []).append((offset, token))
+
+    def spans(self, block: bytes) -> Iterator[_Span]:
+        if not self._tokens_by_piece:
+            return
+        for word in re.finditer(b"x" * self._min_length + b"+", block.translate(self._only_token_bytes)):
+            for position in range(word.start() + self._step - 1, word.end(), self._step):
+                for offset, token in self._tokens_by_piece.get(block[position : position + _PIECE_BYTES], ()):
+                    if block.startswith(token, position - offset):
+                        yield position - offset, position - offset + len(token)
+
+
+def _without_line_ends(block: bytes, skipped: Sequence[_Pattern]) -> bytes:
+    """Hide each line from the first match of a pattern on."""
+    if not skipped:
+        return block
+    remaining = patterns.searched_form(block)
+    for pattern in dict.fromkeys(skipped):
+        remaining = re.sub(pattern.pattern + b".*", b"", remaining)
+    lengths = map(len, remaining.split(b"\n"))
+    lines = zip(block.split(b"\n"), lengths, strict=True)
+    return b"\n".join([line if len(line) == length else line[:length] + _HIDDEN for line, length in lines])
 
 
 def _encoded(texts: Iterable[str]) -> list[bytes]:
     return [_NOT_IN_A_LOG.sub("?", text).encode("utf-8", "surrogateescape") for text in texts]
 
 
-def _lines_matching(patterns: Iterable[re.Pattern[bytes]], block: bytes) -> set[int]:
-    return _line_starts(block, (match.start() for pattern in patterns for match in pattern.finditer(block)))
-
-
-def _line_starts(block: bytes, positions: Iterable[int]) -> set[int]:
-    starts = set()
+def _first_by_line(block: bytes, positions: Iterable[int]) -> dict[int, int]:
+    """Return the first of the positions in each line, by the start of the line."""
+    first_by_line = {}
     end = 0
     for position in sorted(positions):
         if position >= end:  # a long line is not searched again for each of its matches
-            starts.add(block.rfind(b"\n", 0, position) + 1)
+            first_by_line[block.rfind(b"\n", 0, position) + 1] = position
             end = block.find(b"\n", position) + 1 or len(block)
-    return starts
-
-
-def _unless_name(word: bytes) -> bytes:
-    """Return a pattern for a password such as `postgres`, except where it is a name, as in ` postgres@postgres`.
-
-    After `user=`, the word can still be a password if the line is a script that goes on to use `$user`.
-    """
-    word = re.escape(word)
-    after_key = b"".join(b"(?<!%b%b)" % (key, word) for key in _NAME_KEYS)
-    return rb"%b(?![A-Za-z])(?<!@%b)(?!(?<= %b)@)(?:%b|(?=.*\$\{?(?:user|db)))" % (word, word, word, after_key)
-
-
-@lru_cache(maxsize=4096)
-def _is_secret_name(word: bytes) -> bool:
-    return has_secret_name(word.decode("utf-8", "surrogateescape") + "=")
-
-
-@lru_cache(maxsize=4096)
-def _secret_span(setting: bytes) -> tuple[int, int] | None:
-    """Return the bytes to hide in a name with its sign and value. Most logs repeat a few settings."""
-    text = setting.decode("utf-8", "surrogateescape")
-    place = next(named_places(text, is_prose=True), None)
-    if place and place.is_literal:
-        before, value = map(len, _encoded([text[: place.start], place.value]))
-        return before, before + value
-    return None
+    return first_by_line

@@ -5,8 +5,12 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-NAME_PART = r"pass|phrase|pw|pin|secret|token|cred|auth|cookie|jwt|hmac|salt|psk|sig|community|encrypt|key|bearer"
-"""Every secret name contains one of these, so a text without them need not be searched for names."""
+NAME_PARTS = ("pass", "pw", "secret", "token", "cred")
+NAME_ENDINGS = (
+    "phrase", "pin", "auth(?:orization)?", "cookie", "jwt", "hmac", "salt", "psk", "sig(?:nature)?", "community", "encrypt",
+    "key", "bearer",
+)  # fmt: skip
+"""Every secret name contains one of the parts or has one of the endings, so a text without them has no such name."""
 VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{(\w+)(?::?\?[^}]*|:?[-=](?P<default>[^}]*))?\})")
 RANDOM_WORD = re.compile(
     r"(?<![A-Za-z0-9])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
@@ -33,19 +37,22 @@ _ABOUT_A_SECRET = re.compile(
     r"|token_(ring|range|rate|interval)s?$"
     r"|(^|_)(primary|foreign|sort|partition|routing|cache|lock|meta|public|idempotency|shard|start|end)_key$"
 )
-"""Matches the name of a setting that only resembles that of a secret, such as `password_file` or `no-password`."""
 _SECRET_FIELD = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
 
-_NO_VALUE = re.compile(
+WORD_WITHOUT_SECRET = (
     r"(?i:true|false|yes|no|on|off|null|none|nil|enabled|disabled|required|optional|localhost|always|never)"
     r"|cert|mtls|anonymous|open|(SIG)?(TERM|INT|KILL|QUIT|HUP|USR[12])"
     r"|(?i:text|integer|(big)?int|uuid|bytea|(var)?char(\(\d+\)?)?),?"
     r"|trust|reject|peer|ident|md5|scram-sha-256|simple|(?i:basic|bearer|apikey)|jwt(,.*)?|(mysql_native|caching_sha2|sha256)_password|access_token"
+)
+"""Matches a switch, a signal, a type of column or a method of authentication."""
+_NO_VALUE = re.compile(
+    rf"{WORD_WITHOUT_SECRET}"
     r"|(127\.0\.0\.1|0\.0\.0\.0|localhost)(:\d+)?|\W*|\*{3}.*|%s|\{[\w.]+\}?|<[\w -]+>|\$\d|(\$[({]|`).*"
     r"|(\.{0,2}|~|\$\w+)/[a-z\d_./-]*|\S+\.(key|pem|crt|txt|json|conf)|\w+://[^@]*|\S+:\d+:\d+",
     re.DOTALL,
 )
-"""Matches a switch, a method of authentication, a placeholder, an expression, a path, an address or a position in a file."""
+"""Also matches a placeholder, an expression, a path, an address or a position in a file."""
 _PATH_OF_KEY = re.compile(r"[\w./~$-]*/[a-z][a-z\d_.-]*")
 _ORDINARY_WORD = re.compile(
     r"postgres(ql)?|mysql|mariadb|redis|mongo(db)?|root|admin|user|guest|test|example|default|pass(word)?|token|app|dev"
@@ -59,19 +66,24 @@ _ORDINARY_WORD = re.compile(
 @lru_cache(maxsize=4096)
 def is_secret_name(name: str) -> bool:
     """Return whether a variable, an option, a setting or a header with this name holds a secret."""
-    words = _words(name)
+    words = words_of(name)
     is_marked = _PASSWORD.search(words) or _OTHER_SECRET.search(words) or _ANY_KEY.search(name)
-    return bool(is_marked) and not _ABOUT_A_SECRET.search(words) and name not in ("PWD", "OLDPWD")
+    return bool(is_marked) and not is_about_a_secret(name) and name not in ("PWD", "OLDPWD")
+
+
+def is_about_a_secret(name: str) -> bool:
+    """Return whether a name such as `password_file` only resembles that of a secret."""
+    return _ABOUT_A_SECRET.search(words_of(name)) is not None
 
 
 def is_password_name(name: str) -> bool:
     """Return whether a name marks a secret that a person has chosen, and that may thus be a word or a number."""
-    return is_secret_name(name) and bool(_PASSWORD.search(_words(name)))
+    return is_secret_name(name) and bool(_PASSWORD.search(words_of(name)))
 
 
 def is_any_key_name(name: str) -> bool:
     """Return whether a name is secret only because it ends in `key`, which the keys of a store do too."""
-    return is_secret_name(name) and not is_password_name(name) and not _OTHER_SECRET.search(_words(name))
+    return is_secret_name(name) and not is_password_name(name) and not _OTHER_SECRET.search(words_of(name))
 
 
 def is_secret_field(name: str) -> bool:
@@ -84,7 +96,7 @@ def can_be_secret(value: str, name: str = "password") -> bool:
     if _NO_VALUE.fullmatch(value) or VARIABLE.fullmatch(value.strip("\"'\\")):
         return False
     if re.fullmatch(r"-?\d{1,5}(\.\d+)?", value):
-        return is_password_name(name) and len(value) >= 3 and _ENDS_WITH_PASSWORD.search(_words(name)) is not None
+        return is_password_name(name) and len(value) >= 3 and _ENDS_WITH_PASSWORD.search(words_of(name)) is not None
     return not (is_any_key_name(name) and (len(value) < 6 or _PATH_OF_KEY.fullmatch(value)))
 
 
@@ -93,5 +105,6 @@ def is_ordinary_word(word: str) -> bool:
     return _ORDINARY_WORD.fullmatch(word) is not None
 
 
-def _words(name: str) -> str:
+def words_of(name: str) -> str:
+    """Return the words of a name in lower case, joined by underscores."""
     return "_".join(_WORD.findall(name)).lower()

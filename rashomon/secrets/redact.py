@@ -9,9 +9,9 @@ import json
 import os
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import lru_cache
+from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, BinaryIO, NamedTuple
@@ -19,7 +19,8 @@ from typing import IO, BinaryIO, NamedTuple
 from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, spellings
 from rashomon.secrets.log_search import LogSearch
 from rashomon.secrets.names import can_be_secret, is_secret_name
-from rashomon.secrets.text import HIDDEN, hide_spans, merged, occurrences, places_in_text
+from rashomon.secrets.private_keys import rest_of_key, without_private_keys
+from rashomon.secrets.text import HIDDEN, hide_spans, occurrences, places_in_text
 
 _MALFORMED_URL = re.compile(
     r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d+|PORT)\b[^\s@]*\s)(?:(?!\s\S*://).)*@", re.IGNORECASE
@@ -29,7 +30,6 @@ for a password.
 """
 _MALFORMED_PARAMETER = re.compile(r"(?<=[?&; ])(\w+)=(\S+)")
 _BLOCK_BYTES = 2**18
-_MAX_SHAPES = 2**14
 
 
 class _Knowledge:
@@ -230,31 +230,18 @@ def copy_redacted(source: Path, target: Path, max_bytes: int | None = None) -> N
         copy.writelines(_redact_blocks(blocks))
 
 
+def redact_lines(lines: Sequence[bytes]) -> list[bytes]:
+    """Return the lines of a log without their secrets. They have no line breaks."""
+    log = b"\n".join(lines)
+    return b"".join(_redact_blocks(_blocks_until(BytesIO(log), len(log)))).split(b"\n") if lines else []
+
+
 def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the parts of a log in which each line is redacted. Only the lines that `LogSearch` finds are parsed."""
-    search = LogSearch(known_secrets(), learned_secrets().issued)
-    is_harmless = lru_cache(_MAX_SHAPES)(lambda shape: redact_line(shape) == shape)
-    for block in blocks:
-        to_parse = search.lines_to_parse(block)
-        spans, lines = search.places(block) if search.may_have_places(block) else ([], set())
-        shapes: set[bytes] = set()
-        edits = {start: (end, HIDDEN.encode()) for start, end in merged([*spans, *search.known_spans(block)])}
-        for start in to_parse | lines:
-            line = block[start : block.find(b"\n", start) + 1 or None]
-            shape = search.shape(line)
-            is_repeated = shape in shapes  # otherwise, parsing the shape would only double the work
-            shapes.add(shape)
-            if start in to_parse or not (is_repeated and is_harmless(shape)):
-                edits[start] = start + len(line), redact_line(line)
-        copied = 0
-        for start, (end, replacement) in sorted(edits.items()):
-            if start >= copied:  # a parsed line replaces the spans within it
-                yield block[copied:start] + replacement
-                copied = end
-        yield block[copied:]
+    search = LogSearch(known_secrets(), learned_secrets().issued, _redact_line)
+    return (search.redact(without_private_keys(block)) for block in blocks)
 
 
-def redact_line(line: bytes) -> bytes:
+def _redact_line(line: bytes) -> bytes:
     return redact(line.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
 
 
@@ -267,8 +254,9 @@ def without_middle(log: BinaryIO, size: int, max_bytes: int) -> bytes:
 
 
 def _blocks_until(log: BinaryIO, size: int) -> Iterator[bytes]:
-    """Yield blocks of whole lines, up to the line that contains the last of `size` bytes."""
+    """Yield blocks of whole lines and whole private keys, up to the line that contains the last of `size` bytes."""
     while size > 0 and (block := log.read(min(size, _BLOCK_BYTES) - 1) + log.readline()):
+        block += rest_of_key(block, log)
         size -= len(block)
         yield block
 

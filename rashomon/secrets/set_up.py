@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,16 @@ from urllib.parse import unquote
 import yaml
 
 from rashomon.secrets.command_lines import places_in_script
+from rashomon.secrets.key_paths import (
+    NAME_KEY,
+    PAIRS_OF_NAMES,
+    PROSE_KEYS,
+    KeyPath,
+    describes,
+    names_in,
+    names_variables,
+    secret_name_in,
+)
 from rashomon.secrets.names import RANDOM_WORD, VARIABLE, can_be_secret, is_any_key_name, is_secret_name
 from rashomon.secrets.redact import (
     also_redact,
@@ -23,20 +33,16 @@ from rashomon.secrets.redact import (
     learn_variable_names,
     redact_known,
 )
+from rashomon.secrets.settings import CONFIGURATION, Setting, UnreadableSettings, hide_settings, read_settings
+from rashomon.secrets.source_code import read_constants
 from rashomon.secrets.text import SecretPlace, hide_spans, merged, places_in_text
 
-CONFIGURATION = re.compile(r"\.(cfg|cnf|conf|config|hcl|ini|json|properties|toml|xml|ya?ml)")
-"""Matches the suffix of a configuration file."""
-PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing", "save", "trigger")
-"""The keys of a description or a campaign whose values are prose, responses, names or the words of a log."""
 STORED_SECRET = (
     "every run would store the password in this setting: move it to the `options` of the system description, or export it as "
     "a variable and let the script read that; if it is not a password, rename the option, or move the command into a "
     "script file and call it by its absolute path"
 )
 
-_PAIRS_OF_NAMES = ("links", "external_links", "extra_hosts")
-"""The keys of a Compose service with values such as `auth:ALIAS`, in which `auth` is a host."""
 _MAX_FILES = 200
 _MAX_READ_BYTES = 256 * 1024
 _PATH = re.compile(r"[\w.~/-]+")
@@ -48,11 +54,10 @@ _KEY_FILE = re.compile(r"pass|pw|secret|token|key(file)?$|cookie|userlist", re.I
 _LONE_WORD = re.compile(r'\s*"?([^\s":=(]+=*)"?\s*')
 _BASE64_WORD = re.compile(r"[\w+/-]{22,}")
 _BYTES_AS_NUMBERS = re.compile(r"(?:\b(?:0x\w\w|\d{1,3}),\s*){15}|(?:\\x\w\w.{0,12}?){4}")
-_ACCOUNTS = re.compile(r"(admin|user|account|login|password|token|credential)s", re.IGNORECASE)
-"""Matches the heading of a section whose settings may be names with their passwords."""
-_NAME_KEY = r"(?i:user(?:name)?|role|db(?:name)?|database|image|host(?:name)?|name|uuid|cluster.id)"
+_SCHEME = re.compile(r"^(Bearer|Basic) ")
+_CHANGE_OF_CASE = re.compile(r"[a-z\d][A-Z]")
 _NAMES = re.compile(
-    rf"""(?:(?<!\S)-[uUd] ?|(?<![A-Za-z]){_NAME_KEY}(?:["']? *[=:] *| ))["']?([\w-]+)|://(\w+)[:@]|@([\w-]+)[:\d]*/(\w+)"""
+    rf"""(?:(?<!\S)-[uUd] ?|(?<![A-Za-z]){NAME_KEY}(?:["']? *[=:] *| ))["']?([\w-]+)|://(\w+)[:@]|@([\w-]+)[:\d]*/(\w+)"""
 )
 
 
@@ -62,7 +67,7 @@ def learn_description(data: Any, here: Path, others: Iterable[str] = ()) -> dict
     Return the beginning of each file, which is empty unless it is text.
     """
     learn_data(data)
-    settings = _settings(data, "", set())
+    settings = _settings(data, (), set())
     return learn_files("\n".join(value for name, value in settings if name != "data_paths"), here, others)
 
 
@@ -73,9 +78,9 @@ def learn_script(script: str) -> None:
 
 def learn_data(data: Any) -> None:
     """From now on, redact the secrets in parsed YAML or JSON, whose strings may be scripts."""
-    settings = list(dict.fromkeys(_settings(data, "", set())))
+    settings = list(dict.fromkeys(_settings(data, (), set())))
     _learn((SecretPlace(0, value, name) for name, value in settings if is_secret_name(name)), "")
-    learn_secrets(names=[value for name, value in settings if re.search(rf"(^|_){_NAME_KEY}$", name)])
+    learn_secrets(names=[value for name, value in settings if re.search(rf"(^|_){NAME_KEY}$", name)])
     # One script, because a variable can be set in another string than the one that shows it to be a secret.
     learn_script("\n".join(value for name, value in settings if not is_secret_name(name)))
     also_redact((name, value) for name, value in settings if not is_secret_name(name.upper()))
@@ -97,28 +102,71 @@ def learn_files(text: str, here: Path, others: Iterable[str] = ()) -> dict[Path,
 
 
 def copy_without_secrets(source: Path, target: Path) -> None:
-    """Copy a file of a set-up, with `***` for its secrets. Raises `OSError`."""
-    target.write_bytes(_without_secrets(source).encode("utf-8", "surrogateescape"))
+    """Copy a file of a set-up, with `***` for its secrets. Raises `OSError` or `UnreadableSettings`.
+
+    A file that has to be copied although it `may_hold_key` also loses the words of its settings that may be keys.
+    """
+    text = without_secrets(source)
+    if CONFIGURATION.fullmatch(source.suffix):
+        text = _without_keys(text, source.suffix)
+    target.write_bytes(text.encode("utf-8", "surrogateescape"))
     shutil.copymode(source, target)
 
 
 def may_hold_key(path: Path) -> bool:
-    """Return whether a file is binary, is a single word, or still has what may be a key when its secrets are hidden."""
-    text = _without_secrets(path)
-    if re.search("[\0\udc80-\udcff]", text):
+    """Return whether a file does not parse, is binary, is a single word, or has what may be a key besides its secrets."""
+    try:
+        text = without_secrets(path)
+    except UnreadableSettings:
         return True
-    words = [
-        re.sub("[_+/-]", "", word) for word in _BASE64_WORD.findall(text) if not (word.islower() or word.isupper())
-    ]
     return bool(
-        _LONE_WORD.fullmatch(text) or _BYTES_AS_NUMBERS.search(text) or any(map(RANDOM_WORD.search, [text, *words]))
+        re.search("[\0\udc80-\udcff]", text)
+        or _LONE_WORD.fullmatch(text)
+        or _BYTES_AS_NUMBERS.search(text)
+        or any(_keys_in(text))
     )
 
 
-def _without_secrets(path: Path) -> str:
-    _learn_file(path, _read(path))
+def without_secrets(path: Path) -> str:
+    """Return the text of a file with `***` for its secrets. Raises `OSError` or `UnreadableSettings`."""
     text = path.read_bytes().decode("utf-8", "surrogateescape")
+    _learn_file(path, text)
+    settings = _settings_of_file(path, text)
+    named = (setting for setting, place in _named_secrets(path, settings) if place.is_literal)
+    known = known_secrets().long_pattern
+    escaped = (
+        setting
+        for setting in settings
+        if len(known.findall(setting.value)) > len(known.findall(text, setting.start, setting.end))
+    )
+    text = hide_settings(text, [*named, *escaped])
     return redact_known(_COMMENT.sub(lambda comment: _without_places(comment[0]), text))
+
+
+def _keys_in(text: str) -> Iterator[tuple[int, int]]:
+    """Yield the spans of the words that may be generated keys. The digest of an image is none."""
+    yield from (word.span() for word in RANDOM_WORD.finditer(text) if not text.endswith("@sha256:", 0, word.start()))
+    for word in _BASE64_WORD.finditer(text):
+        is_mixed = len(_CHANGE_OF_CASE.findall(word[0])) > len(word[0]) // 16  # unlike `HERE/redis-7-2/bin/server`
+        if is_mixed and not word[0].isupper() and RANDOM_WORD.search(re.sub("[_+/-]", "", word[0])):
+            yield word.span()
+
+
+def _without_keys(text: str, suffix: str) -> str:
+    """Hide what may be a generated key, except in a setting such as `image` or `cluster_id`, and in the path of a file."""
+    if not (keys := merged(_keys_in(text))):
+        return text
+    named = list(filter(_identifies, read_settings(text, suffix)))
+    unnamed = (key for key in keys if not any(setting.start <= key[0] < setting.end for setting in named))
+    return hide_spans(text, unnamed)
+
+
+def _identifies(setting: Setting) -> bool:
+    """Return whether a random word in a setting identifies something, and grants no access."""
+    name, value = "".join(names_in(setting.path)[-1:]), setting.value
+    if variable := re.fullmatch(r"(\w+)=(\S+)", value):
+        name, value = variable.groups()
+    return value.startswith(("/", "./", "../")) or (describes(name) and not re.search(r"://|\?", value))
 
 
 def _without_places(comment: str) -> str:
@@ -168,15 +216,13 @@ def existing_files(names: Iterable[str], here: Path) -> Iterator[Path]:
     return (path for path in paths if os.path.isfile(path) and path.parts[1] not in ("dev", "proc", "sys"))  # noqa: PTH113
 
 
-def names_variables(key: str) -> bool:
-    """Return whether the value under a key is the name of a variable, or a mapping to such names."""
-    return key.endswith(("_variable", "_variables"))
-
-
 def _learn(places: Iterable[SecretPlace], text: str) -> None:
     values: set[str] = set()
+    tokens_of_urls = set()
     for place in places:
-        value = re.sub(r"^(Bearer|Basic) ", "", place.value).strip()
+        if text.endswith("://", 0, place.start):
+            tokens_of_urls.add(place.value)
+        value = _SCHEME.sub("", place.value).strip()
         candidates = [value, value.replace("$$", "$"), re.sub(r"\\(\W)", r"\1", value), *value.splitlines()]
         candidates.append(unquote(value))
         if reference := VARIABLE.fullmatch(value):
@@ -185,31 +231,31 @@ def _learn(places: Iterable[SecretPlace], text: str) -> None:
         elif login := re.fullmatch(r"(?:\w+:(?![/:])|neo4j/)(\S+)", value):
             candidates.append(login[1])
         values.update(candidate for candidate in candidates if can_be_secret(candidate, place.name))
-    learn_secrets(values, (name for names in _NAMES.findall(text) for name in names))
+    learn_secrets(values, {name for names in _NAMES.findall(text) for name in names} - tokens_of_urls)
 
 
-def _settings(data: Any, name: str, seen: set[tuple[int, str]]) -> Iterator[tuple[str, str]]:
-    """Yield each scalar with its key. The items of a list such as `[redis-cli, -a, VALUE]` are also yielded as one line."""
+def _settings(data: Any, path: KeyPath, seen: set[tuple[int, KeyPath]]) -> Iterator[tuple[str, str]]:
+    """Yield each scalar with its name. The items of a list such as `[redis-cli, -a, VALUE]` are also yielded as one line."""
+    name = next((key for key in reversed(path) if isinstance(key, str)), "")
     if isinstance(data, dict | list):
-        if (id(data), name) in seen:  # an alias of YAML
+        if (id(data), path[-2:]) in seen:  # an alias of YAML
             return
-        seen.add((id(data), name))
+        seen.add((id(data), path[-2:]))
     if names_variables(name):
         yield from (("password", f"${variable}") for variable in (data.values() if isinstance(data, dict) else [data]))
     elif isinstance(data, dict):
         yield from (("name", str(service)) for service in (data if name == "services" else ()))
         for key, value in data.items():
-            is_account = _ACCOUNTS.fullmatch(name) and isinstance(value, str) and not re.search(_NAME_KEY, str(key))
-            if key not in (*PROSE_KEYS, *_PAIRS_OF_NAMES):
-                yield from _settings(value, "password" if is_account else str(key), seen)
+            if key not in (*PROSE_KEYS, *PAIRS_OF_NAMES):
+                yield from _settings(value, (*path, str(key)), seen)
     elif isinstance(data, list):
         is_command = any(isinstance(item, str) and item.startswith("-") for item in data)
         if is_command:
             yield "", " ".join(f'"{item}"' if " " in str(item) else str(item) for item in data)
-        for item in () if is_command else data:
-            yield from _settings(item, name, seen)
+        for index, item in enumerate(() if is_command else data):
+            yield from _settings(item, (*path, index), seen)
     elif isinstance(data, str | int) and not isinstance(data, bool):
-        yield name, str(data)
+        yield secret_name_in(path) or name, str(data)
 
 
 def _paths_in(text: str, here: Path) -> Iterator[Path]:
@@ -226,34 +272,70 @@ def _read(path: Path) -> str:
 def _learn_file(path: Path, content: str) -> None:
     if (word := _LONE_WORD.fullmatch(content)) and (_KEY_FILE.search(path.name) or RANDOM_WORD.search(word[1])):
         learn_secrets([word[1]] if can_be_secret(word[1]) else [])
+    settings: Sequence[Setting] = ()
+    with suppress(UnreadableSettings):
+        settings = _settings_of_file(path, content)
+    named = list(_named_secrets(path, settings))
+    _learn((place for _, place in named), "")
     if path.suffix in (".yaml", ".yml", ".json"):
         with suppress(yaml.YAMLError, ValueError, RecursionError):
             learn_data(list(yaml.safe_load_all(content)))
             return
-    is_program = content.startswith("#!") and not _SHELL.match(content)
-    is_plain = CONFIGURATION.fullmatch(path.suffix) or _SCRIPT.fullmatch(path.suffix) or path.name.startswith(".env")
-    if is_plain and not is_program:
-        learn_script(content)
-        also_redact(re.findall(r"""(?m)^(?:export )?(\w+)=(?!\()["']?([^\s"']+)""", content))
-        _learn(_accounts(path.stem, content), "")
+    if _is_program(path, content):
+        parsed = {(setting.start, setting.end) for setting in settings}
+        others = (place for place in places_in_text(content) if (place.start, place.end) not in parsed)
+        _learn((place for place in others if _is_constant(place, content)), content)
     else:
-        _learn((place for place in places_in_text(content) if _is_constant(place, content)), content)
+        # Otherwise the password in `[passwords] db = VALUE` would count as the name of a database.
+        learn_script(
+            hide_settings(content, (setting for setting, _ in named if not is_secret_name(str(setting.path[-1]))))
+        )
+        also_redact(re.findall(r"""(?m)^(?:export )?(\w+)=(?!\()["']?([^\s"']+)""", content))
+        _learn(_lines_of_key_file(path.stem, content), "")
 
 
-def _accounts(file_name: str, content: str) -> Iterator[SecretPlace]:
-    """Yield the passwords in a file that holds nothing else, and those in a section such as `[admins]`."""
-    is_key_file = _KEY_FILE.search(file_name) and "=" not in content.rstrip("=\n")
-    section = ""
-    for line in map(str.strip, content.splitlines()):
-        if heading := re.fullmatch(r"\[(.*)\]", line):
-            section = heading[1]
-        elif _ACCOUNTS.fullmatch(section) and (account := re.fullmatch(r"[\w.@-]+ *= *(\S+)", line)):
-            yield SecretPlace(0, account[1].strip("\"'"), "password")
-        elif is_key_file and (account := re.fullmatch(r'([^\s#]+)|"\S+" +"(.+)"', line)):
-            yield SecretPlace(0, account[1] or account[2], "password")
+def _is_program(path: Path, content: str) -> bool:
+    """Return whether a file is neither a configuration nor a script for a shell or a database."""
+    is_plain = CONFIGURATION.fullmatch(path.suffix) or _SCRIPT.fullmatch(path.suffix) or path.name.startswith(".env")
+    return not is_plain or (content.startswith("#!") and not _SHELL.match(content))
+
+
+def _settings_of_file(path: Path, content: str) -> Sequence[Setting]:
+    if CONFIGURATION.fullmatch(path.suffix):
+        return read_settings(content, path.suffix)
+    return read_constants(content, path.suffix) if _is_program(path, content) else ()
+
+
+def _named_secrets(path: Path, settings: Iterable[Setting]) -> Iterator[tuple[Setting, SecretPlace]]:
+    """Yield the settings of a file whose keys mark them as secrets, without a scheme such as `Bearer`."""
+    is_program = not CONFIGURATION.fullmatch(path.suffix)
+    for setting in settings:
+        name = secret_name_in(setting.path)
+        if name and not (is_program and _is_key_of_store(name, setting.value)):
+            value = _SCHEME.sub("", setting.value)
+            is_verbatim = setting.end - setting.start == len(setting.value)
+            start = setting.end - len(value) if is_verbatim else setting.start
+            yield setting._replace(start=start), SecretPlace(start, value.strip(), name)
+
+
+def _lines_of_key_file(file_name: str, content: str) -> Iterator[SecretPlace]:
+    """Yield the passwords in a file that holds nothing else."""
+    if _KEY_FILE.search(file_name) and "=" not in content.rstrip("=\n"):
+        for line in map(str.strip, content.splitlines()):
+            if account := re.fullmatch(r'(?!\[)([^\s#]+)|"\S+" +"(.+)"', line):
+                yield SecretPlace(0, account[1] or account[2], "password")
 
 
 def _is_constant(place: SecretPlace, source: str) -> bool:
-    """Return whether a place in a program holds a secret, unlike `token = read()` and `LEADER_KEY = "current"`."""
-    is_string = source[place.start - 1] in "\"'" or source[place.end : place.end + 1] == "@" or "\n" in place.value
-    return is_string and not (is_any_key_name(place.name) and not re.search(r"\d", place.value))
+    """Return whether a place in a program holds a secret, unlike `token = read()`."""
+    is_string = (
+        source.endswith(('"', "'", "://"), 0, place.start)
+        or source[place.end : place.end + 1] == "@"
+        or "\n" in place.value
+    )
+    return is_string and not _is_key_of_store(place.name, place.value)
+
+
+def _is_key_of_store(name: str, value: str) -> bool:
+    """Return whether a program's constant is like `LEADER_KEY = "current"`."""
+    return is_any_key_name(name) and not re.search(r"\d", value)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import AnyStr, NamedTuple
 
-from rashomon.secrets.names import NAME_PART, VARIABLE, can_be_secret, is_password_name, is_secret_name
+from rashomon.secrets.names import NAME_ENDINGS, NAME_PARTS, VARIABLE, can_be_secret, is_password_name, is_secret_name
 
 HIDDEN = "***"
 QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n])*)")"""
@@ -16,12 +16,27 @@ ARRAY = re.compile(r"""(?<![\w$-])(\w+)\+?=\(((?:'[^']*'|"(?:\\.|[^"\\])*"|\([^(
 """Matches the assignment of an array in bash: its name and its elements."""
 AFTER_BEARER = r" +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]++)"
 """Matches the token after the word `Bearer`, but no word of a sentence."""
+AFTER_COUNTER_NAME = (
+    r"(?:(?<![\w.?&-]token)|(?<=fencing_token)|(?<=fencingtoken)|(?<=fence_token)|(?<=lock_token)|(?<=lease_token))"
+    r"""["']? ?[=:] ?\d{1,20}+(?![^\s,;)}\]])"""
+)
+"""Matches the number after the word `token`, as in the fencing token of a lock, which a log needs as evidence."""
+NODE_NAME = (
+    r"(?:(?<=leader:)|(?<=follower:)|(?<=candidate:)|(?<=node:)|(?<=peer:)|(?<=member:)|(?<=owner:)|(?<=from:)|(?<=\Wto:))"
+    r"[a-z_]++\d?@[\w.-]++(?![(/@])"
+)
+"""Matches the name of an Erlang node after its role, as in `leader:rabbit@n1`, which only resembles a login."""
 
+_COUNTER = re.compile(f"(?<=token){AFTER_COUNTER_NAME}", re.IGNORECASE | re.ASCII)
+_NODE_NAME = re.compile(NODE_NAME, re.IGNORECASE | re.ASCII)
+_LOGIN = re.compile(
+    r"""(?<![\w:/.@$-])(?!mailto:)[A-Za-z][\w.-]*+:(?!\d{1,5}@)([^\s:/,"']+)@(?!sha256:|\d+\b(?!\.))[\w\[]"""
+)
 _ELEMENT = re.compile(rf"""(?:\[[^]\s]*\]=)?(?:{QUOTED}|(\$\([^()]*\)|[^\s"']+))""")
 _SQL_STRING = rf"""(?:(?:'\\''|'"'"'|'"'|\\?\$\\?\$)([^'"\\$\n]+)|{QUOTED})"""
 """Also matches a string in dollar signs, and one whose quotes are written within the single quotes of a shell."""
 _SQL_PASSWORD = r"(?:\bPASSWORD|(?i:\b(?:set |(?:role|user) \S+ (?:\w+ ){0,10}?)password))"
-_MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook|loginmodule")
+_MAY_HAVE_PLACE = re.compile("|".join([*NAME_PARTS, *NAME_ENDINGS, "@|identified|begin|hook|loginmodule"]))
 _JAAS_MODULE = re.compile(rf"LoginModule\s+\w+(?:[\s\\]+[\w.@-]+ *= *(?:{QUOTED}|[^\s;]+))+")
 _JAAS_USER = re.compile(rf"\buser_[\w.@-]+ *= *{QUOTED}")
 _INSERT = re.compile(r"(?i)\bINTO\s+[^\s(]{1,200}\s*\(([^()]*)\)\s*VALUES?\s*")
@@ -39,9 +54,7 @@ _END_OF_VALUE = re.compile(r"[&;,][\w -]+=|\\[nr]|[,;\\)}\]`]*$")
 _WHOLE_REFERENCE = re.compile(rf"(?:{VARIABLE.pattern}|\{{\w+\}})(?=[&;,\\)}}\]`]|$)")
 _NAME_BY_PATTERN = {
     re.compile(r"""://[^/\s:@]*:(?!\d+,)([^/\s"]+)@"""): "password",
-    re.compile(r"""(?<![\w:/.@$-])(?!mailto:)[A-Za-z][\w.-]*+:(?!\d{1,5}@)([^\s:/,"']+)@(?!sha256:|\d+\b(?!\.))[\w\[]"""): (
-        "password"
-    ),
+    re.compile(r"""(?:http|ws|nat|redi)s?://(?=[^/\s:@]*\d)([\w.~+=%-]{8,}+(?=@)|[\w.~+=%-]{20,}+(?=:[\w-]*@))"""): "token",
     re.compile(rf"(?i)\bidentified(?: (?:with|via) \S+)? (?:by|using)(?: password)?[ (]+{_SQL_STRING}"): "password",
     re.compile(rf"{_SQL_PASSWORD}(?i: FOR \S+ =)?[ (]+E?{_SQL_STRING}"): "password",
     re.compile(r"(?i)<[\w-]{0,80}(?:password|passwd|secret|token)>([^<]+)</"): "password",
@@ -72,10 +85,13 @@ class SecretPlace(NamedTuple):
 
 
 def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]:
-    """Yield the places of secrets. In prose, a plain word after a colon is none, as in `invalid token: expired`."""
+    """Yield the places of secrets. Prose has none in `invalid token: expired`, `token=48213377` or `leader:rabbit@n1`."""
     if not _MAY_HAVE_PLACE.search(text.lower()):
         return
     yield from named_places(text, is_prose=is_prose)
+    for login in places_of(_LOGIN, text, "password"):
+        if not (is_prose and _NODE_NAME.match(text, login.start)):
+            yield login
     for pattern, name in _NAME_BY_PATTERN.items():
         yield from places_of(pattern, text, name)
     for module in _JAAS_MODULE.finditer(text):
@@ -87,7 +103,7 @@ def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]
 def named_places(text: str, *, is_prose: bool) -> Iterator[SecretPlace]:
     """Yield the places that follow a secret name and a sign, as in `password=VALUE`."""
     for match in _NAME.finditer(text):
-        if not is_secret_name(match["name"]):
+        if not is_secret_name(match["name"]) or (is_prose and _COUNTER.match(text, match.end("name"))):
             continue
         if array := ARRAY.match(text, match.start()):
             elements = array_elements(array)
@@ -172,6 +188,17 @@ def merged(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
         else:
             result.append((start, end))
     return result
+
+
+def replaced(text: str, replacement_by_span: Mapping[tuple[int, int], str]) -> str:
+    """Apply the replacements, apart from those within a longer one."""
+    parts: list[str] = []
+    position = 0
+    for start, end in sorted(replacement_by_span, key=lambda span: (span[0], -span[1])):
+        if end > position:
+            parts += [text[position:start], replacement_by_span[start, end]]
+            position = end
+    return "".join([*parts, text[position:]])
 
 
 def hide_spans(text: str, spans: Iterable[tuple[int, int]]) -> str:

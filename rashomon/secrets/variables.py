@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from bisect import bisect
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import count
 from typing import NamedTuple
 
 from rashomon.secrets.known import KnownSecrets
-from rashomon.secrets.text import merged
+from rashomon.secrets.text import merged, replaced
 
 _SYNTAX = re.compile(
     r"""\\.|(?P<single>\$'(?:\\.|[^'\\])*'|'[^']*')|(?<![^\s;])#[^\n]*|<<<|["`]|\$?\(|\)|\n"""
@@ -84,7 +84,7 @@ def with_variables(command: str, spans: Iterable[tuple[int, int]], variable_of: 
             start, before = (start - 1, "") if start == part.start else (start, "'")
             end, after = (end + 1, "") if end == part.end else (end, "'")
             replacement_by_span[start, end] = f'{before}"{reference}"{after}'
-    return _replaced(command, replacement_by_span)
+    return replaced(command, replacement_by_span)
 
 
 def _names(pattern: re.Pattern[str], command: str) -> list[_CommandPart]:
@@ -137,14 +137,3 @@ def _as_expanding(command: str, document: _CommandPart, redirection: re.Match[st
 
 def _without_quotes(word: str) -> str:
     return re.sub(r"""["'\\]""", "", word)
-
-
-def _replaced(command: str, replacement_by_span: Mapping[tuple[int, int], str]) -> str:
-    """Apply the replacements, apart from those within a longer one."""
-    parts: list[str] = []
-    position = 0
-    for start, end in sorted(replacement_by_span, key=lambda span: (span[0], -span[1])):
-        if start >= position:
-            parts += [command[position:start], replacement_by_span[start, end]]
-            position = end
-    return "".join([*parts, command[position:]])

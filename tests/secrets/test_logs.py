@@ -1,10 +1,14 @@
 """The copy of a log, which is searched in blocks, equals the redaction of every single line."""
 
+import base64
 import random
+import re
 import secrets
 
 import pytest
 
+from rashomon.harness.clusters.hosts.docker.engine import save_log
+from rashomon.secrets import log_budget
 from rashomon.secrets import redact as module
 from rashomon.secrets.redact import copy_redacted, learn_issued, learn_secrets, redact
 from tests.secrets.test_scripts import ORDINARY_SCRIPTS, SCRIPTS
@@ -52,6 +56,7 @@ VALUES = [
     "true",
     "17",
     "1234",
+    "48213377",
     "127.0.0.1",
     "127.0.0.2",
     "md5",
@@ -76,6 +81,10 @@ PLACES = [
     "https://ann:{},b@n1",
     "ann:{}@tcp(n1)/db",
     "ann:{}@10.0.0.1",
+    "leader:{}@n1",
+    "https://{}@n1/1",
+    "nats://{}:@n1",
+    "GET /?token={}&a=b",
     "CREATE USER a IDENTIFIED WITH x BY '{}'",
     "alter role a with login password E'{}'",
     "SET PASSWORD FOR a = '{}'",
@@ -148,6 +157,7 @@ def test_a_copy_hides_what_the_redaction_of_each_line_hides(tmp_path, monkeypatc
     print(f"seed {seed}")
     chance = random.Random(seed)
     monkeypatch.setattr(module, "_BLOCK_BYTES", chance.choice([1, 100, 5000]))
+    monkeypatch.setattr(log_budget, "_INITIAL", 10**12)
     learn_secrets(stated)
     learn_issued(issued)
     text = "\n".join(line for _ in range(count // 2) for line in [random_line(chance)] * chance.choice([2, 2, 9]))
@@ -166,6 +176,10 @@ def test_a_copy_hides_what_the_redaction_of_each_line_hides(tmp_path, monkeypatc
         "user=postgres,db=postgres LOG:  statement: INSERT INTO books (id, author) VALUES ('{}', $1)",
         '"GET /kv/k1?key=k1&id={} HTTP/1.1" 200 "http://n1:8000/"',
         "[main:QuorumPeer@1234] request {} has the lock, token=17",
+        "lock granted key=k1 token=48213377 owner={}",
+        "{} 10.0.0.1:6379@16379 master - 0 1700000000 2 connected",
+        "[info] <0.7.0> queue orders leader:rabbit@n1 ref {}",
+        "actor=postgres@10.0.0.7:4711 passed request {}",
         "[postgres] password authentication failed for request 17",
     ],
 )
@@ -186,6 +200,9 @@ def test_the_lines_of_an_ordinary_log_are_not_parsed_one_by_one(tmp_path, monkey
         ('{{"id": "{0}", "token": "{0}"}}', '{{"id": "{0}", "token": "***"}}'),
         ("{0} Authorization: Bearer {0}", "{0} Authorization: Bearer ***"),
         ("{0} sent Bearer {0}.", "{0} sent Bearer ***"),
+        ("{0} GET /kv?access_token={0}&f=value", "{0} GET /kv?access_token=***&f=value"),
+        ("{{'id': '{0}', 'token': '{0}'}}", "{{'id': '{0}', 'token': '***'}}"),
+        ("{0} postgresql://app:{0}@db/app", "{0} postgresql://app:***@db/app"),
         (f"{{0}} session {TOKEN} of swordfish", "{0} session *** of ***"),
     ],
     ids=[
@@ -193,6 +210,9 @@ def test_the_lines_of_an_ordinary_log_are_not_parsed_one_by_one(tmp_path, monkey
         "token",
         "header",
         "bearer",
+        "query",
+        "dictionary",
+        "URL",
         "known",
     ],  # pytest puts the id in the environment, which is searched for secrets
 )
@@ -204,3 +224,70 @@ def test_a_secret_in_every_line_is_hidden_without_parsing_the_lines(tmp_path, mo
     ids = [secrets.token_hex(16) for _ in range(100)]
     assert copy_of("\n".join(map(line.format, ids)), tmp_path) == "\n".join(map(expected.format, ids))
     assert not parsed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "line",
+    [
+        "{0} CREATE USER ann IDENTIFIED BY '{1}'",
+        "{0} <password>{1}</password>",
+        "{0} dial ann:{1}@tcp(n1)/db",
+        "{0} password=$'{1}'",
+        "{0} KEY={1} a_token={1} pw={1} Bearer {1}",
+        "{0} redis-cli -a postgres ping",
+        "{0} AUTH ann postgres",
+        "{0} pin42 pin42 pin42 swordfish swordfish swordfish",
+    ],
+)
+def test_a_log_full_of_secrets_keeps_its_other_lines_and_has_few_parsed(tmp_path, monkeypatch, line):
+    learn_secrets(["postgres", "pin42", "swordfish"])
+    parsed = []
+    monkeypatch.setattr(module, "redact", lambda text: parsed.append(text) or redact(text))
+    chance = random.Random(3)
+    ids = [chance.randbytes(4).hex() for _ in range(5000)]
+    lines = [line.format(request, f"walrus{request}") for request in ids]
+    lines[4000] = "ValueError: postgres has no key k7"
+    copy = copy_of("\n".join(lines), tmp_path).split("\n")
+    assert copy.pop(4000) == lines.pop(4000)
+    assert [text[:8] for text in copy] == [text[:8] for text in lines]
+    assert not [text for text in copy if re.search("walrus|postgres|pin42|swordfish", text)]
+    assert len(parsed) < 200
+
+
+@pytest.mark.parametrize("line", ["{}", "12:00:01 INFO {}", '{{"msg": "{}", "level": "info"}}'])
+@pytest.mark.parametrize("block_bytes", [100, 10_000])
+def test_a_private_key_over_several_lines_is_hidden(tmp_path, monkeypatch, line, block_bytes):
+    monkeypatch.setattr(module, "_BLOCK_BYTES", block_bytes)
+    key = base64.b64encode(random.Random(5).randbytes(200)).decode()
+
+    def log(body):
+        lines = ["-----BEGIN PRIVATE KEY-----", *body[:2], "listening", *body[2:], "-----END PRIVATE KEY-----"]
+        return [line.format(text) for text in lines]
+
+    body = re.findall(".{1,64}", key)
+    assert copy_of("\n".join(log(body)), tmp_path).split("\n")[1:] == log(["***"] * len(body))[1:]
+
+
+def test_the_log_of_a_container_is_redacted_in_blocks_and_keeps_its_times(tmp_path, monkeypatch):
+    monkeypatch.setattr(module, "redact", lambda text: pytest.fail(f"parsed {text}"))
+    dated = b"1970-01-01T00:00:01Z password=swordfish\r\n1970-01-01T00:00:02Z \n1970-01-01T00:00:03Z ready"
+    assert save_log(dated, tmp_path / "n1.log") == [(10**9, 14), (2 * 10**9, 15), (3 * 10**9, 20)]
+    assert (tmp_path / "n1.log").read_bytes() == b"password=***\r\n\nready"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "line",
+    [
+        "GET /kv?access_token={}&f=value 200",
+        "Authorization: Bearer {} path=/kv",
+        "{{'token': '{}', 'key': 'k7'}}",
+        "postgresql://app:{}@db/app ok",
+        "pw={} token=48213377 leader:rabbit@n1",
+    ],
+)
+def test_a_large_log_with_a_secret_in_every_line_loses_nothing_else(tmp_path, line):
+    chance = random.Random(3)
+    lines = [line.format(f"a{chance.randbytes(12).hex()}") for _ in range(4000)]
+    assert set(copy_of("\n".join(lines), tmp_path).split("\n")) == {line.format("***")}

@@ -52,6 +52,7 @@ def stored_files(project, name, content):
         ("ring.yaml", f"current: {HEX}\n"),
         ("settings.py", f'MATERIAL = bytes.fromhex("{HEX}")\n'),
         ("signing.py", f"SIGNING = {bytes.fromhex('5f3523791fec5d2f9a4111f34207614c')!r}\n"),
+        ("legacy.py", 'print "this is Python 2, which does not parse"\n'),
         ("users.json", '{"ann": {"email": "ann@example.org", "diagnosis": "asthma"}}'),
         ("users.xml", "<users><user><email>ann@example.org</email></user></users>"),
         ("dump.sql", "INSERT INTO users VALUES (1, 'ann@example.org');\n"),
@@ -61,6 +62,17 @@ def stored_files(project, name, content):
 def test_any_other_file_is_stored_only_as_a_hash(tmp_path, name, content):
     files = stored_files(tmp_path, name, content)
     assert files == {"SHA256SUMS": f"{hashlib.sha256((tmp_path / name).read_bytes()).hexdigest()}  {name}\n"}
+
+
+@pytest.mark.parametrize(("constant", "stored"), [("3", "client.py"), (repr(HEX), "SHA256SUMS")])
+def test_a_client_is_copied_unless_it_may_have_a_key(tmp_path, constant, stored):
+    (tmp_path / "client.py").write_text(
+        f"from rashomon import Client\nCONSTANT = {constant}\nclass Store(Client):\n    def read(self, key): ...\n    def write(self, key, value): ...\n"
+    )
+    (tmp_path / "store.yaml").write_text("run: exec server\nclient: client.py:Store\n")
+    (tmp_path / "plan.yaml").write_text("systems: store.yaml\nreplicas: 1\nfaults: none\n")
+    save_system(load_campaign(tmp_path / "plan.yaml")[0], tmp_path / "system")
+    assert {path.name for path in (tmp_path / "system").iterdir()} == {"store.yaml", stored}
 
 
 def test_a_file_that_could_be_guessed_from_its_hash_is_only_named(tmp_path):

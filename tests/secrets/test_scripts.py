@@ -293,6 +293,12 @@ def test_ordinary_yaml_has_no_secret(text):
         ("Access denied for user 'ann'@'localhost' (using password: YES)", None),
         ('password authentication failed for user "ann"', None),
         ("no such key: k1.0, fencing token=17, PWD=/srv/Store", None),
+        ("queue of leader:rabbit@n1", None),
+        ("GET /?token=48213377 api_token=48213377 ann:rabbit@n1", "GET /?token=*** api_token=*** ann:***@n1"),
+        (
+            "sent to https://9f86d081@sentry.example/1, https://ann@n1",
+            "sent to https://***@sentry.example/1, https://ann@n1",
+        ),
         ("node 127.0.0.1:7000@17000 and rabbit@n1:25672", None),
     ],
 )

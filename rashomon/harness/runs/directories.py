@@ -18,7 +18,8 @@ from rashomon.harness.runs.known_commands import remember_command, remember_data
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import BadDescription, load_external_system
-from rashomon.secrets.set_up import CONFIGURATION, copy_without_secrets, may_hold_key
+from rashomon.secrets.set_up import copy_without_secrets, may_hold_key
+from rashomon.secrets.settings import CONFIGURATION, UnreadableSettings
 
 HASHES = "SHA256SUMS"
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
@@ -61,15 +62,18 @@ def save_system(spec: RunSpec, directory: Path) -> None:
         return
     directory.mkdir(exist_ok=True)
     recordings = {file.resolve() for file in recordings_of(description)}
-    copied = files_of_system(description)
+    own_files = files_of_system(description)
     hashes = []
-    for file in filter(Path.is_file, referenced_files(description)):
-        if file.parent == description.parent and file.resolve() not in recordings and may_be_shared(file):
-            copied.append(file)
-        elif file not in copied:
-            hashes.append(_hash_line(file, os.path.relpath(file, description.parent)))
-    for file in copied:
-        copy_without_secrets(file, directory / file.name)
+    for file in dict.fromkeys([*own_files, *filter(Path.is_file, referenced_files(description))]):
+        if file in own_files:
+            is_copied = not is_code(file) or not may_hold_key(file)
+        else:
+            is_copied = file.parent == description.parent and file.resolve() not in recordings and may_be_shared(file)
+        with suppress(UnreadableSettings):
+            if is_copied:
+                copy_without_secrets(file, directory / file.name)
+                continue
+        hashes.append(_hash_line(file, os.path.relpath(file, description.parent)))
     if hashes:
         (directory / HASHES).write_text("".join(hashes), "utf-8", "surrogateescape")
 

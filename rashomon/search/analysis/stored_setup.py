@@ -13,8 +13,10 @@ from rashomon.harness.report.text import name_with_options
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.product_version import PRODUCT, PROGRAMS, VERSION_NUMBER
 from rashomon.search.analysis.secrets import Secrets
+from rashomon.secrets.key_paths import PROSE_KEYS, names_variables
 from rashomon.secrets.names import can_be_secret, is_secret_name
-from rashomon.secrets.set_up import PROSE_KEYS, learn_data, names_variables
+from rashomon.secrets.set_up import learn_data
+from rashomon.secrets.settings import MASK
 from rashomon.secrets.text import HIDDEN
 
 _LABEL_BY_VERSION = {"server": "the server reports ", "extensions": "it has the extensions ", PROGRAMS: ""}
@@ -32,8 +34,6 @@ _SHELL_KEYS = (
     "rejoin",
 )
 _COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
-_MASK = "\ue000"
-"""Stands for `HIDDEN` while a stored file is parsed, because a YAML value that begins with `*` is an alias."""
 
 
 class StoredSetup(NamedTuple):
@@ -80,7 +80,7 @@ def _as_typed(line: str | Mapping[str, Any]) -> str:
 
 def shown_yaml(text: str, secrets: Secrets) -> str:
     """Return a stored YAML file with all its keys, but without comments and secrets."""
-    data = yaml.safe_load(text.replace(HIDDEN, _MASK))
+    data = yaml.safe_load(text.replace(HIDDEN, MASK))
     learn_data(data)
     data = without_secrets(data, secrets)
     text = yaml.dump(data, Dumper=_Dumper, sort_keys=False, default_flow_style=None, allow_unicode=True, width=10_000)
@@ -114,7 +114,7 @@ class _Dumper(yaml.SafeDumper):
         return True
 
     def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
-        value = value.replace(_MASK, HIDDEN)
+        value = value.replace(MASK, HIDDEN)
         if "'" in value and not {'"', "\\"} & set(value):  # single quotes would have to be doubled
             style = '"'
         return super().represent_scalar(tag, value, "|" if "\n" in value else style)

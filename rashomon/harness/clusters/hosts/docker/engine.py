@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property, partial
 from http import HTTPStatus
+from itertools import accumulate
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Self
@@ -28,7 +29,7 @@ from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
-from rashomon.secrets.redact import redact, redact_line
+from rashomon.secrets.redact import redact, redact_lines
 
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
@@ -442,18 +443,23 @@ def save_log(dated: bytes, file: Path) -> list[tuple[int, int]]:
     Returns a pair for each line: its Unix time in nanoseconds, and the size of the file up to the end of that line.
     """
     times = []
+    texts = []
     written = 0
-    size = 0
-    with file.open("wb") as log:
-        for line in dated.splitlines(keepends=True):
-            date, _, text = line.partition(b" ")
-            try:
-                written = int(datetime.fromisoformat(date.decode()).timestamp() * 1e9)
-            except ValueError:  # the rest of a line that contains a carriage return
-                text = line
-            size += log.write(redact_line(text))
-            times.append((written, size))
-    return times
+    for line in dated.splitlines(keepends=True):
+        date, _, text = line.partition(b" ")
+        try:
+            written = int(datetime.fromisoformat(date.decode()).timestamp() * 1e9)
+        except ValueError:  # the rest of a line that contains a carriage return
+            text = line
+        times.append(written)
+        texts.append(text)
+    contents = [text.rstrip(b"\r\n") for text in texts]
+    lines = [
+        redacted + text[len(content) :]
+        for text, content, redacted in zip(texts, contents, redact_lines(contents), strict=True)
+    ]
+    file.write_bytes(b"".join(lines))
+    return list(zip(times, accumulate(map(len, lines)), strict=True))
 
 
 def _parse_container(raw: Mapping[str, Any]) -> Container:

@@ -1,0 +1,179 @@
+"""Finds the strings that a program assigns to a name. Python is parsed, and other languages are only searched."""
+
+from __future__ import annotations
+
+import ast
+import re
+import warnings
+from collections.abc import Iterator
+from functools import lru_cache
+
+from rashomon.secrets.key_paths import KeyPath
+from rashomon.secrets.names import is_password_name, is_secret_name
+from rashomon.secrets.settings import Setting, parsing, setting_within
+
+_LOOKUP = re.compile(r"(?i)get|env|default|config|option|argument|header|^(set|pop|fetch)$")
+"""Matches a function whose first argument is a name, and whose second is its value or its default."""
+_DECODER = re.compile(r"fromhex|unhexlify|b\d\ddecode|^(str|bytes|Field)$")
+_TAKES_PASSWORD = re.compile(r"[a-z]Auth$|^Secret|^(set|check|hash|generate)_password")
+_LOGINS = ("login", "auth", "authenticate")
+"""The functions that take a password after a user."""
+_IDENTIFIER = re.compile(r"[\w.-]+")
+_STRING = re.compile(r""""((?:\\.|[^"\\\n])*)"|'((?:\\.|[^'\\\n])*)'|`([^`$]*)`""")
+_NAME = (
+    r"""(?i:env|get|fetch|default|property)\w{0,20}\(\s*["'](?P<variable>[\w.-]+)(?=["']\s*,)"""
+    r"|(?<![\w-])(?P<name>[A-Za-z_][\w-]*+)"
+)
+_TYPE = r"(?::\s*| )[&\w\[\]]+ (?==)"
+_OPERATOR = (
+    r"(?P<comparison>[=!]==?|\.equals\()|:?=>?|:|\|\|=?|\?[?:]|or\b|\.(?:unwrap_or|orElse)\(|(?(variable),|(?!))"
+)
+_FALLBACK = r"""[\w\s.\[\]()"']{1,100}?(?:\|\||\?\?)"""
+_STRINGS = (
+    r"(?:\[\]\w+)?(?P<list>[\[{(]\s*)?"
+    rf"(?P<strings>(?:{_STRING.pattern})(?(list)(?:\s*,\s*(?:{_STRING.pattern}))*))"
+)
+_ASSIGNMENT = re.compile(rf"""(?:{_NAME})(?=["'\])]*(?:{_TYPE})?\s*(?:{_OPERATOR})(?:{_FALLBACK})?\s*{_STRINGS})""")
+"""Matches a name and its strings, as in `pass := "a"`, `env.PASS || "a"`, `getenv("PASS", "a")` and `keys = ["a", "b"]`."""
+
+_NamedNodes = Iterator[tuple[KeyPath, ast.expr]]
+
+
+@lru_cache(maxsize=32)  # each run of a search copies the same files
+def read_constants(source: str, suffix: str) -> tuple[Setting, ...]:
+    """Return the strings of a program that have a name. Raises `UnreadableSettings` for Python that does not parse."""
+    is_python = suffix == ".py" or re.match(r"#!.*python", source)
+    with parsing():
+        return tuple(_python_constants(source) if is_python else _other_constants(source))
+
+
+def _other_constants(source: str) -> Iterator[Setting]:
+    for match in _ASSIGNMENT.finditer(source):
+        name = match["name"] or match["variable"]
+        for string in _STRING.finditer(source, *match.span("strings")):
+            group = string.lastindex or 0
+            if not match["comparison"] or _may_be_compared_secret(name, string[group]):
+                yield Setting((name,), string[group], *string.span(group))
+
+
+def _may_be_compared_secret(name: str, value: str) -> bool:
+    """Return False for a comparison such as `token == "comma"`, which a parser has."""
+    return is_password_name(name) or not value.isalpha()
+
+
+def _python_constants(source: str) -> Iterator[Setting]:
+    first = int(source.startswith("\ufeff"))
+    with warnings.catch_warnings(action="ignore"):
+        tree = ast.parse(source[first:])
+    line_starts = [first, *(end.end() for end in re.finditer(r"\r\n?|\n", source))]
+
+    def position(line: int | None, column: int | None) -> int:
+        """Convert a position of `ast`, whose columns count bytes."""
+        assert line is not None and column is not None
+        start = line_starts[line - 1]
+        return start + len(source[start : start + column].encode()[:column].decode("utf-8", "ignore"))
+
+    for node in ast.walk(tree):
+        for name, value in _named_values(node):
+            for path, string in _strings(value, name):
+                start = position(string.lineno, string.col_offset)
+                end = position(string.end_lineno, string.end_col_offset)
+                yield setting_within(source, start, end, path, _text_of(string))
+
+
+def _named_values(node: ast.AST) -> _NamedNodes:
+    """Yield the expressions to which a node gives a name."""
+    match node:
+        case ast.Assign(targets, value):
+            for target in targets:
+                yield from _assigned(target, value)
+        case ast.AnnAssign(target, _, ast.expr() as value) | ast.NamedExpr(target, value):
+            yield from _assigned(target, value)
+        case ast.keyword(str() as name, value):
+            yield (name,), value
+        case ast.Dict(keys, values):
+            yield from (((_text_of(key),), value) for key, value in zip(keys, values, strict=True) if key)
+        case ast.arguments():
+            positional = zip(reversed([*node.posonlyargs, *node.args]), reversed(node.defaults), strict=False)
+            for parameter, default in (*positional, *zip(node.kwonlyargs, node.kw_defaults, strict=True)):
+                if default:
+                    yield (parameter.arg,), default
+        case ast.Compare(left, [ast.Eq() | ast.NotEq()], [right]):
+            for named, value in (left, right), (right, left):
+                if _may_be_compared_secret(_name_of(named), _text_of(value)):
+                    yield (_name_of(named),), value
+        case ast.Call():
+            yield from _named_arguments(node)
+
+
+def _assigned(target: ast.expr, value: ast.expr) -> _NamedNodes:
+    if isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple):
+        for pair in zip(target.elts, value.elts, strict=False):
+            yield from _assigned(*pair)
+    else:
+        yield (_name_of(target),), value
+
+
+def _named_arguments(call: ast.Call) -> _NamedNodes:
+    function = _name_of(call.func)
+    if (_TAKES_PASSWORD.search(function) and call.args) or (function in _LOGINS and call.args[1:]):
+        yield ("password",), call.args[-1]
+    elif _LOOKUP.search(function):
+        options = [name for name in map(_text_of, call.args) if name.startswith("-")]
+        name = options[-1] if options else _name_of(call)
+        if _IDENTIFIER.fullmatch(name):
+            yield from (((name,), default) for default in _defaults(call) if _text_of(default) not in options)
+
+
+def _defaults(call: ast.Call) -> list[ast.expr]:
+    return [*call.args[1:2], *(keyword.value for keyword in call.keywords if keyword.arg in ("default", "fallback"))]
+
+
+def _strings(node: ast.expr, path: KeyPath) -> _NamedNodes:
+    """Yield the literals that can become the value of an expression, or a part of it."""
+    parts: list[ast.expr] = []
+    match node:
+        case ast.Constant(str() | bytes()) | ast.JoinedStr([ast.Constant()]):
+            yield path, node
+        case ast.Dict(keys, values):
+            for key, value in zip(keys, values, strict=True):
+                yield from _strings(value, (*path, _text_of(key)) if key else path)
+        case ast.Tuple([user, password]) if str(path[-1]).lower().endswith("auth"):
+            yield from _strings(user, ("user",))
+            parts = [password]
+        case ast.List(items) | ast.Tuple(items) | ast.Set(items):
+            for index, item in enumerate(items):
+                yield from _strings(item, (*path, index))
+        case ast.BoolOp(_, values):
+            parts = values
+        case ast.IfExp(_, body, orelse):
+            parts = [body, orelse]
+        case ast.BinOp(ast.Constant() | ast.BinOp() as left, ast.Add(), ast.Constant() as right):
+            parts = [left, right]
+        case ast.Call(ast.Attribute(receiver, "encode" | "strip" | "split")):
+            parts = [receiver]
+        case ast.Call(function, arguments) if _DECODER.search(_name_of(function)):
+            parts = [*arguments[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "default")]
+        case ast.Call(function) if _LOOKUP.search(_name_of(function)) and not is_secret_name(_name_of(function)):
+            parts = _defaults(node)
+    for part in parts:
+        yield from _strings(part, path)
+
+
+def _name_of(node: ast.expr) -> str:
+    """Return the name of a variable or an attribute, or the key in `config["KEY"]` or `config.get("KEY")`."""
+    match node:
+        case ast.Name(name) | ast.Attribute(_, name):
+            return name
+        case ast.Subscript(_, key) | ast.Call(_, [key, *_]):
+            return _text_of(key)
+    return ""
+
+
+def _text_of(node: ast.expr) -> str:
+    match node:
+        case ast.Constant(str() as text) | ast.JoinedStr([ast.Constant(str() as text)]):
+            return text
+        case ast.Constant(bytes() as data):
+            return data.decode("utf-8", "replace")
+    return ""
