@@ -156,6 +156,15 @@ def test_all_code_and_configuration_of_the_project_counts_if_nothing_was_observe
     assert sorted(changed_files(loaded, here)) == [f"../{name}" for name in noticed]
 
 
+@pytest.mark.parametrize("name", [".env", ".env.local", "etc/store.env"])
+def test_a_file_of_variables_counts_if_nothing_was_observed(tmp_path, name):
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    (tmp_path / name).write_text("SYNC=never")
+    loaded = select_project_files(tmp_path, tmp_path / "results")
+    (tmp_path / name).write_text("SYNC=always")
+    assert changed_files(loaded, tmp_path) == [name]
+
+
 @pytest.mark.long
 def test_a_search_without_strace_notices_an_edit_of_a_start_lines_program(tmp_path, monkeypatch):
     require_networks()

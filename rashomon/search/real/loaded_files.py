@@ -133,7 +133,8 @@ def select_project_files(here: Path, results: Path) -> LoadedFiles:
 
 def _is_configuration(path: Path) -> bool:
     """Return whether a file may configure the replicas. A campaign or a saved finding does not."""
-    if not (CONFIGURATION.fullmatch(path.suffix) and path.is_file()):
+    has_variables = "env" in path.name.split(".")[1:]
+    if not ((has_variables or CONFIGURATION.fullmatch(path.suffix)) and path.is_file()):
         return False
     with suppress(BadInput):
         if "systems" in read_text(path):  # parsing all files would be slow
