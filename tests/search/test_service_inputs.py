@@ -90,6 +90,25 @@ def test_a_file_counts_if_it_reaches_a_service(name, text, services):
     assert services_changed_since(before) == services
 
 
+@pytest.mark.parametrize(
+    ("name", "text", "services"),
+    [
+        (".config/store/mode", "sync", ["store"]),
+        (".output/server.js", "sync()", ["store"]),
+        ("schema/.hooks/start.sh", "sync", ["store", "db"]),
+        ("ledgers.yaml", "{systems: [a, b], recurrence_days: 2}", ["store"]),
+        (".git/index", "2", []),
+        (".ruff_cache/CACHEDIR.TAG", "", []),
+        ("findings/lost-write.yaml", "{systems: ../../../store.yaml, recurrence: {shown: 1, runs: 1}}", []),
+    ],
+)
+def test_a_copy_of_the_whole_project_counts_without_histories_caches_and_findings(name, text, services):
+    write(Path("Dockerfile"), "FROM base\nCOPY . /app")
+    before = digests()
+    write(Path(name), text)
+    assert sorted(services_changed_since(before)) == sorted(services)
+
+
 @pytest.mark.parametrize("variable", ["SYNC", "PASSED", "FLAVOR"])
 def test_a_variable_of_the_shell_counts(monkeypatch, variable):
     before = digests()

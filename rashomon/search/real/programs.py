@@ -8,7 +8,7 @@ from __future__ import annotations
 import glob
 import os
 import shutil
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -101,13 +101,20 @@ def code_files(directory: Path, results: Path) -> Iterator[Path]:
 
 def files_in(directory: Path, results: Path) -> Iterator[Path]:
     """Yield the files below a directory in a fixed order, without results, installed packages and hidden directories."""
-    return islice(_walk(directory, results.resolve()), _MAX_FILES)
+    return islice(_walk(directory, results.resolve(), is_skipped), _MAX_FILES)
 
 
-def _walk(directory: Path, results: Path) -> Iterator[Path]:
+def hidden_files_in(directory: Path, results: Path) -> Iterator[Path]:
+    """Yield the files in the hidden directories that `files_in` leaves out, except for version histories and caches."""
+    paths = _walk(directory, results.resolve(), _is_generated)
+    hidden = (path for path in paths if any(part.startswith(".") for part in path.relative_to(directory).parent.parts))
+    return islice(hidden, _MAX_FILES)
+
+
+def _walk(directory: Path, results: Path, is_left_out: Callable[[Path, Path], bool]) -> Iterator[Path]:
     for parent, directories, names in os.walk(directory):
         yield from (Path(parent, name) for name in sorted(names))
-        directories[:] = sorted(name for name in directories if not is_skipped(Path(parent, name), results))
+        directories[:] = sorted(name for name in directories if not is_left_out(Path(parent, name), results))
 
 
 def project_of(here: Path) -> Path:
@@ -117,7 +124,11 @@ def project_of(here: Path) -> Path:
 
 def is_skipped(directory: Path, results: Path) -> bool:
     """Return whether a directory is hidden, or has results or installed packages."""
-    if directory.name.startswith(".") or directory.name in ("node_modules", "__pycache__"):
+    return directory.name.startswith(".") or _is_generated(directory, results)
+
+
+def _is_generated(directory: Path, results: Path) -> bool:
+    if directory.name in (".git", ".hg", ".jj", ".svn", "node_modules", "__pycache__"):
         return True
     is_cache = any(os.access(directory / marker, os.F_OK) for marker in _CACHE_MARKERS)
     return is_cache or directory.resolve() == results or is_run_directory(directory)

@@ -17,6 +17,8 @@ from pathlib import Path
 from rashomon.checking.history.values import as_list
 from rashomon.common.errors import BadInput
 from rashomon.common.files import is_code
+from rashomon.common.yaml_document import read_document
+from rashomon.harness.campaign.recurrence import is_saved_finding
 from rashomon.harness.mappings import without_keys
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
@@ -24,7 +26,7 @@ from rashomon.harness.systems.compose.configuration import copied_paths, read_te
 from rashomon.harness.systems.compose.format import ComposeService, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.search.real.programs import code_files, files_in, project_of
+from rashomon.search.real.programs import code_files, files_in, hidden_files_in, project_of
 from rashomon.search.saved_searches import Digests, digest_file, digest_settings
 
 _LOG_SUFFIX = ".log"
@@ -63,15 +65,27 @@ def _definition(service: ComposeService, directory: Path) -> str:
 
 
 def _files(service: ComposeService, system: ComposeSystem, results: Path) -> list[tuple[str, str]]:
-    """Return the name and the digest of each file of a service, other than its code and its logs."""
+    """Return the name and the digest of each file of a service, except logs, findings and what `programs.py` covers."""
     directory = system.compose_path.parent
     project = project_of(directory)
     sources = (Path(mount["source"]) for mount in as_list(service.keys.get("volumes")))
-    mounted = [path for source in sources if source.is_relative_to(project) for path in _expand(source, results)]
-    paths = {path for path in mounted if not is_code(path)}
+    paths: set[Path] = set()
+    for source in sources:
+        if source.is_relative_to(project) and not is_code(source):
+            paths |= set(_expand(source, results)) - set(code_files(source, results))
     if context := as_mapping(service.keys.get("build")).get("context"):
         paths |= set(_build_inputs(service, Path(context), results)) - set(code_files(Path(context), results))
-    return sorted((os.path.relpath(path, directory), _digest(path)) for path in paths if path.suffix != _LOG_SUFFIX)
+    inputs = (path for path in paths if path.suffix != _LOG_SUFFIX and not _is_finding(path))
+    return sorted((os.path.relpath(path, directory), _digest(path)) for path in inputs)
+
+
+def _is_finding(path: Path) -> bool:
+    """Return whether a file is a saved finding. It reaches an image by `COPY . /app`, but does not change the system."""
+    with suppress(BadInput):
+        if path.suffix in (".yaml", ".yml") and "systems" in read_text(path):  # parsing all files would be slow
+            data = read_document(path).data
+            return isinstance(data, dict) and "systems" in data and is_saved_finding(data)
+    return False
 
 
 def _build_inputs(service: ComposeService, context: Path, results: Path) -> Iterator[Path]:
@@ -102,7 +116,7 @@ def _source_patterns(dockerfile: str) -> Iterator[str]:
 
 def _expand(path: Path, results: Path) -> Iterable[Path]:
     """Return the regular files at or below a path."""
-    return filter(os.path.isfile, files_in(path, results) if os.path.isdir(path) else [path])  # noqa: PTH112 (no errors)
+    return filter(os.path.isfile, [path, *files_in(path, results), *hidden_files_in(path, results)])
 
 
 def _digest(path: Path) -> str:
