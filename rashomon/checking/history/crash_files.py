@@ -37,6 +37,18 @@ class CrashFiles:
     searched: frozenset[int]
     by_replica: Mapping[str, ReplicaValues]
 
+    def replicas_with(self, write_index: int) -> set[str]:
+        """Return the replicas that had the value of a write in any file at the crash."""
+        return {name for name, file in self.files() if write_index in file.held}
+
+    def replicas_keeping(self, write_index: int) -> set[str]:
+        """Return the replicas that still had the value of a write in a data file after the crash."""
+        return {name for name, file in self.files() if not file.is_log and write_index in file.held - file.discarded}
+
+    def files(self) -> list[tuple[str, FileValues]]:
+        """Return all files, each with the name of its replica."""
+        return [(name, file) for name, replica in self.by_replica.items() for file in replica.files]
+
     def to_json(self) -> dict[str, Any]:
         first = min(self.searched, default=0)
 

@@ -5,7 +5,8 @@ rules are in `explanation/path_rules.py`. `TimedProof` is the finding's operatio
 timeline shows less, so it is consulted only if the value could not be followed.
 
 A fault that was merely active is no cause. A rule must show that a replica could not have had the write, or that the
-leadership changed between the checker's own write and read.
+leadership changed between the checker's own write and read. No rule may name a cause that the reads or the replicas' files
+contradict.
 
 For maintainers: to add a cause, write its rule, and insert it into `RULES`. Every output then shows it. Do not rename
 a rule, because saved findings name their causes by it.
@@ -13,6 +14,7 @@ a rule, because saved findings name their causes by it.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -63,6 +65,11 @@ class TimedProof:
         takeovers = self.timeline.takeovers(since_ns, until_ns)
         return [item for item in takeovers if item.replica != self.writer and item.noticed_ns <= until_ns]
 
+    def has_stored_write(self, replica: str) -> bool:
+        """Return whether the files of a replica contradict the claim that it lacked the write."""
+        last_ns = math.inf if is_lasting(self.finding) else self.read["call"]
+        return self.timeline.has_stored(replica, self.write["index"], last_ns)
+
     def successor(self) -> str | None:
         """Return the replica that took over after the write, led at the read, and never showed the write as the leader."""
         if self.acknowledged_ns is None or not (takeovers := self.takeovers(self.acknowledged_ns)):
@@ -71,7 +78,7 @@ class TimedProof:
         if not self.timeline.has_replaced_leader(replica, self.acknowledged_ns, self.read["return"]):
             return None
         has_shown = any(read.replica == replica and read.call_ns >= since_ns for read in self.reads_of_write())
-        return None if has_shown else replica
+        return None if has_shown or self.has_stored_write(replica) else replica
 
     def promoted_replica(self) -> str | None:
         """Return the replica that was promoted in place of the writer of a lost write, and never showed that write."""
@@ -81,7 +88,7 @@ class TimedProof:
             if old_primary == self.writer and self.acknowledged_ns <= completed_ns:
                 has_shown = any(read.replica == new_primary for read in self.reads_of_write())
                 has_restarted = self.timeline.restart(old_primary, self.acknowledged_ns, began_ns)
-                return None if has_shown or has_restarted else new_primary
+                return None if has_shown or has_restarted or self.has_stored_write(new_primary) else new_primary
         return None
 
 
@@ -120,7 +127,7 @@ def _reader_cut_off(proof: TimedProof) -> FoundCause | None:
     if not proof.write or is_lasting(proof.finding):
         return None
     outage = proof.timeline.outage(proof.reader, proof.write["call"], proof.read["call"])
-    if outage is None or proof.writer not in outage.unreachable:
+    if outage is None or proof.writer not in outage.unreachable or proof.has_stored_write(proof.reader):
         return None
     return FoundCause(f"{proof.reader} {outage.phrase}", replicas=(proof.writer, proof.reader))
 

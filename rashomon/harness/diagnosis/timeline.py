@@ -175,6 +175,11 @@ class Timeline:
             (fault for fault in self._faults if fault.began == stop.time_ns and stop.node in fault.targets), None
         )
 
+    def has_stored(self, replica: str, write_index: int, last_ns: float) -> bool:
+        """Return whether a replica's data files still had the value of a write after a kill that came before a time."""
+        kills = (fault for fault in self._faults if fault.began <= last_ns)
+        return any(kill.crash_files and replica in kill.crash_files.replicas_keeping(write_index) for kill in kills)
+
     def pause(self, replica: str, first_ns: float, last_ns: float) -> RecordedInjection | None:
         """Return a fault that had paused a replica at some time between two others."""
         for fault in self._faults:

@@ -53,3 +53,8 @@ def test_a_file_with_an_old_timestamp_counts_only_if_it_has_values(tmp_path: Pat
     files = survey.FileSurvey({path.name: path for path in tmp_path.iterdir()}, [], ["pid", "mapped"])
     result = files.finish(VALUES, {}, Loss(0, {}), has_all_places=True)
     assert [(file.name, file.held) for file in result.files] == [("mapped", VALUES)]
+
+
+def test_a_value_is_not_found_inside_a_longer_value():
+    scan = ValueScan(["4000039", "14000039"], [b'"14000039"', b"k214000039", b"k24000039"])
+    assert scan.found == [{"14000039"}, {"14000039"}, {"4000039"}]

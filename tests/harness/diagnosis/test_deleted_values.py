@@ -144,6 +144,17 @@ def test_a_restart_counts_only_after_the_last_sign_of_the_delete(null_at, is_nam
     assert explained(run).cause == ("n1 had the deleted value again after it restarted" if is_named else "")
 
 
+@pytest.mark.parametrize("was_seen_gone", [True, False])
+def test_a_restart_that_spared_a_later_write_counts_only_if_the_delete_was_seen(was_seen_gone):
+    run = deleted("n1")
+    if was_seen_gone:
+        reads_null(run, 1200, "n1")
+    run.operation(1500, 1510, "n1", "write", "k1.0", 1_000_030)
+    run.fault("kill", 2000, 2100, "n1")
+    run.operation(3000, 3010, "n1", "read", "k1.0", None, result=1_000_030)
+    assert bool(explained(run).cause) == was_seen_gone
+
+
 @pytest.mark.parametrize(
     ("file", "event"), [("key-k0.0", "a power loss had undone an unsynced delete"), ("lock", "it restarted")]
 )

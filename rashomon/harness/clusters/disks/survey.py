@@ -265,7 +265,7 @@ class ValueScan:
 
     def __init__(self, tracers: Sequence[str], contents: Sequence[bytes]) -> None:
         self._known = set(tracers)
-        self._lengths = {len(tracer) for tracer in tracers}
+        self._lengths = sorted({len(tracer) for tracer in tracers}, reverse=True)
         self.is_complete = True
         """False if some values were not searched in all encodings, to save time."""
         self.found = [self._as_text(content) for content in contents]
@@ -283,14 +283,20 @@ class ValueScan:
             self._add_integers(integers, encoding)
 
     def _as_text(self, content: bytes) -> set[str]:
-        """Digits of a key or a length may precede or follow a value, as in the records of SQLite."""
-        candidates = set(_RECORD_NAME.findall(content))
+        """Digits of a key or a length may precede or follow a value, as in the records of SQLite.
+
+        Only the longest value in a number counts, because 14000039 does not show that a file has 4000039.
+        """
+        found = self._known.intersection(map(bytes.decode, _RECORD_NAME.findall(content)))
         for match in _DIGITS.finditer(content):
-            digits = match[0]
-            if content[max(0, match.start() - 1) : match.start()] != b".":  # the fraction of a timestamp
-                parts = (part for length in self._lengths for part in (digits[:length], digits[-length:]))
-                candidates.update(part for part in parts if len(digits) - len(part) <= 3)
-        return self._known.intersection(map(bytes.decode, candidates))
+            digits = match[0].decode()
+            if content[max(0, match.start() - 1) : match.start()] == b".":  # the fraction of a timestamp
+                continue
+            for length in self._lengths:
+                if len(digits) - length <= 3 and (values := self._known & {digits[:length], digits[-length:]}):
+                    found |= values
+                    break
+        return found
 
     def _decoded(self, content: bytes) -> Iterator[bytes]:
         """Yield the parts of the content that are in Base64, in hexadecimal or compressed, after decoding them."""

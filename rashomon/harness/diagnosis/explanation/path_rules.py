@@ -40,10 +40,35 @@ _ADD_ROLES = (
 
 def confirm_restart(path: WritePath, restart: FoundCause) -> FoundCause:
     """Return the cause that remains if a rule has blamed a restart."""
+    if _may_be_gone_before_restarts(path):
+        return FoundCause("")
     cause = _unless_rolled_back(path, restart)
     # An acknowledgment while replicas are being killed may be a wrong reaction to that, whatever they had stored.
     is_during_fault = any(fault.begun_at <= path.proved_ns <= fault.began for fault in path.value.traffic.faults)
     return cause._replace(kind="") if cause.kind == RESTART and is_during_fault else cause
+
+
+def _may_be_gone_before_restarts(path: WritePath) -> bool:
+    """Return whether nothing shows that the write still existed at the restarts, and these have spared a later write."""
+    # n1: write a 1, which it drops   n1: write b 2   (n1 restarts)   read a -> null   read b -> 2
+    write = path.missed.write
+    faults = path.value.traffic.faults
+    stops = [
+        stop
+        for stop in path.timeline.stops
+        if stop.node in path.holders_at_read and path.origin_ns <= stop.time_ns <= path.read_end_ns
+    ]
+    have_all_stopped = {stop.node for stop in stops}.issuperset(path.keepers(path.read_end_ns))
+    if not (stops and (path.is_gone or have_all_stopped)) or path.current_read:
+        return False
+    if any(fault.crash_files and fault.crash_files.replicas_with(write.index) for fault in faults):
+        return False
+    if reads := path.run.values.reads_of(path.missed.tracer, math.inf):
+        # n1: write a 1   read a -> 1   (a partition, in which n1 drops it)   (n1 restarts)
+        seen_ns = max(read.call_ns for read in reads)
+        if not any(seen_ns < fault.ended_or_never < stops[0].time_ns for fault in faults):
+            return False
+    return path.run.values.has_later_survivor(write, stops[0].time_ns, stops[-1].time_ns)
 
 
 def _unless_rolled_back(path: WritePath, restart: FoundCause) -> FoundCause:
@@ -165,6 +190,9 @@ def never_repaired(path: WritePath) -> FoundCause | None:
         return None
     if not (path.read.is_final and path.never_reached_source):
         return None
+    leaders = path.timeline.leaders(path.read.call_ns)
+    if {path.origin, path.source} <= leaders and (rivals := path.timeline.describe_rivals(leaders, path.read.call_ns)):
+        return FoundCause(f"{rivals} in the end, and the write never reached {path.source}")
     fault = path.update(path.source).hindrance()
     when = f", even after {fault.title} had ended" if fault else ""
     return FoundCause(f"the write never reached {path.source}{when}")

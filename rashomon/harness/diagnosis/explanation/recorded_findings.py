@@ -265,7 +265,11 @@ def _describe_route(path: WritePath) -> tuple[str, list[SentMessage]]:
     elif node not in path.since_by_holder:  # it may have fetched the value for a later read
         reads = path.run.values.reads_of(path.missed.tracer, math.inf)
         update = replace(update, is_before_read=any(read.replica == node for read in reads))
-    if mentions and node not in holders:
+    if node != path.origin and (kill := path.value.kill_by_unseen_holder.get(node)):
+        sentences.append(
+            f"A file of {node} had {path.missed.tracer} at {kill.title}, but the traffic does not show when it came."
+        )
+    elif mentions and node not in holders:
         first = mentions[0]
         sentences.append(
             f"{node} saw {path.missed.tracer} only in a forwarded request or a response, first at "
@@ -463,6 +467,12 @@ class _DeletePath:
         fault = self.run.timeline.fault_of(stop)
         entries = fault.undone_entries(self.source).values() if fault else ()
         entry = next((entry for entry in entries if str(self.missed.delete.key) in entry), "")
+        # n1: delete a   n1: write b   (n1 restarts)   read a -> 1   read b -> its value      n1 may have ignored the delete
+        was_seen_gone = gone_ns > self._deleted_ns
+        if not (entry or was_seen_gone) and self.run.values.has_later_survivor(
+            self.missed.delete, stop.time_ns, stop.time_ns
+        ):
+            return None
         event = f"a power loss had {describe_undoing(entry)}" if entry else "it restarted"
         return FoundCause(f"{self.source} had the deleted value again after {event}", line)
 

@@ -14,7 +14,6 @@ from pathlib import PurePosixPath
 
 from rashomon.checking.history.crash_files import CrashFiles, FileValues
 from rashomon.checking.history.faults import RecordedInjection, describe_undoing
-from rashomon.checking.history.tracers import tracers_in
 from rashomon.common.text import list_first
 from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
@@ -60,7 +59,7 @@ class StoredValue:
         discarded = [(node, file) for node, file in own if self._is_discarded_from(file)]
         sentences = [f"The power loss discarded {tracer} from {_name_files(discarded)}."] if discarded else []
         survivors = self._survivors()
-        if not survivors <= {index for _, file in self._all_files() for index in file.held}:
+        if not survivors <= {index for _, file in self.files.files() for index in file.held}:
             return "".join(sentences)
         if kept:
             sentences.append(f"{tracer} was still in {_name_files(kept)} after the kill.")
@@ -68,28 +67,22 @@ class StoredValue:
             sentences.append(self._describe_absence())
         return " ".join(sentences)
 
-    def _all_files(self) -> list[tuple[str, FileValues]]:
-        return [(node, file) for node, replica in self.files.by_replica.items() for file in replica.files]
-
     def _holding(self) -> list[tuple[str, FileValues]]:
-        return [(node, file) for node, file in self._all_files() if self.path.missed.write.index in file.held]
+        return [(node, file) for node, file in self.files.files() if self.path.missed.write.index in file.held]
 
     def _is_discarded_from(self, file: FileValues) -> bool:
         return self.path.missed.write.index in file.discarded
 
     def _survivors(self) -> set[int]:
         """Return the searched writes that were acknowledged before the kill, and whose values were read after it."""
-        values = self.path.run.values
-        later = (read for read in values.operations if read.type == "ok" and read.call_ns > self.fault.began)
-        writes = (values.write_by_tracer.get(tracer) for read in later for tracer in tracers_in(read.result))
-        earlier = (write for write in writes if write and write.type == "ok")
-        return {write.index for write in earlier if (write.return_ns or 0) < self.fault.begun_at} & self.files.searched
+        survivors = self.path.run.values.survivors(self.fault.begun_at, self.fault.began)
+        return {write.index for write in survivors} & self.files.searched
 
     def _can_prove_absence(self, survivor_count: int) -> bool:
         """Either the search has shown that it recognizes this store's values, or no data file had changed at all."""
         if not all(replica.is_complete for replica in self.files.by_replica.values()):
             return False
-        return survivor_count >= _MIN_SURVIVORS or all(file.is_log for _, file in self._all_files())
+        return survivor_count >= _MIN_SURVIVORS or all(file.is_log for _, file in self.files.files())
 
     def _describe_absence(self) -> str:
         replicas = self.files.by_replica

@@ -148,6 +148,17 @@ class WrittenValues:
             if tracer in self._seen_by(operation)
         ]
 
+    def survivors(self, first_ns: float, last_ns: float) -> set[HistoryOperation]:
+        """Return the writes that were acknowledged before the first time, and whose values were read after the last."""
+        reads = (read for read in self.operations if read.type == "ok" and read.call_ns > last_ns)
+        writes = (self.write_by_tracer.get(tracer) for read in reads for tracer in tracers_in(read.result))
+        return {write for write in writes if write and write.type == "ok" and end_ns(write) < first_ns}
+
+    def has_later_survivor(self, change: HistoryOperation, first_ns: float, last_ns: float) -> bool:
+        """Return whether a write that the replica of a change acknowledged after it is among the `survivors`."""
+        survivors = self.survivors(first_ns, last_ns)
+        return any(write.replica == change.replica and write.call_ns > end_ns(change) for write in survivors)
+
     def repeated(self, finding: Finding, operation_by_index: Mapping[Any, HistoryOperation]) -> list[str]:
         """Return the tracers of a proof that may have taken effect twice.
 

@@ -58,6 +58,13 @@ class SightedValue:
         self.mentions = [message for message in self.traffic.messages if self._is_mention(message)]
         mentions = set(self.mentions)
         self.messages = [message for message in self.traffic.messages if message not in mentions]
+        self.kill_by_unseen_holder = {
+            node: fault
+            for fault in reversed(faults)
+            for node in (fault.crash_files.replicas_with(self.write.index) if fault.crash_files else ())
+            if not self.arrivals(node, fault.completed_at or fault.began)
+        }
+        """The nodes whose files had the value at a kill, although it was not seen to arrive. `entry` may be among them."""
 
     def carriers(self, element: object) -> list[SentMessage]:
         return self.messages
@@ -66,7 +73,7 @@ class SightedValue:
         mentions = (message for message in self.mentions if message.target == node and message.arrival_ns <= last_ns)
         if self.arrivals(node, last_ns) or any(self._may_be_fetched(message) for message in mentions):
             return True
-        return self._visibility.may_have_hidden(self.tracer, self.entry, node, last_ns)
+        return self._visibility.may_have_hidden(self.tracer, self.entry, node, last_ns, self.kill_by_unseen_holder)
 
     def may_have_sent(self, node: str, first_ns: float, last_ns: float) -> bool:
         return False

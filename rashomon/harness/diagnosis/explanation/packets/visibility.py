@@ -6,6 +6,8 @@ a few), and does not show values that nobody wrote. A value has certainly *not* 
 - No data arrived from any node that may have had the value.
 - Every sample was visible on its way there, and nothing that arrived can hide a value, as a snapshot could. A sample
   does not count if the replica keeps no copy of its key, or if a newer value or a fault came before it was due there.
+
+A replica's files overrule both: if they had the value, it has arrived.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import cache, cached_property
 from itertools import islice
 from typing import NamedTuple
@@ -96,10 +98,15 @@ class ValueVisibility:
             for start in range(len(scanned))
         )
 
-    def may_have_hidden(self, tracer: str, origin: str, node: str, last_ns: float) -> bool:
-        """Return whether a value may have reached a node before a time without being seen."""
+    def may_have_hidden(
+        self, tracer: str, origin: str, node: str, last_ns: float, unseen_holders: Collection[str] = ()
+    ) -> bool:
+        """Return whether a value may have reached a node before a time without being seen.
+
+        `unseen_holders` are the nodes that are known to have got the value like that, at an unknown time.
+        """
         if tracer not in self._doubts_by_tracer:
-            self._doubts_by_tracer[tracer] = self._find_doubts(tracer, origin)
+            self._doubts_by_tracer[tracer] = self._find_doubts(tracer, origin, unseen_holders)
         doubts = self._doubts_by_tracer[tracer]
         if doubts.hidden_ns.get(node, math.inf) <= last_ns:
             return True
@@ -213,7 +220,7 @@ class ValueVisibility:
 
     # ---- doubts about an absence
 
-    def _find_doubts(self, tracer: str, origin: str) -> _Doubts:
+    def _find_doubts(self, tracer: str, origin: str, unseen_holders: Collection[str]) -> _Doubts:
         """Follow the segments that leave the nodes which have a value, or may have it."""
         sightings = self.sightings(tracer)
         with_value = {sighting.segment for sighting in sightings}
@@ -234,9 +241,10 @@ class ValueVisibility:
                 or bool(has_other_form(segment.data))
             )
 
-        doubts = _Doubts({}, {})
-        may_have = {origin}
-        for segment in self.index.between(self._values.write_by_tracer[tracer].call_ns, math.inf):
+        written_ns = self._values.write_by_tracer[tracer].call_ns
+        doubts = _Doubts({}, dict.fromkeys(unseen_holders, written_ns))
+        may_have = {origin, *unseen_holders}
+        for segment in self.index.between(written_ns, math.inf):
             target = segment.stream.target
             if segment.arrival_ns is None or segment.stream.source not in may_have or target in doubts.hidden_ns:
                 continue
