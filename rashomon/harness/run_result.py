@@ -257,7 +257,7 @@ class RunResult:
     mismatch: str | None = None
     """A sentence that says how the anomalies found differ from the expected ones. None if there is no such difference."""
     silent_replicas: list[str] = field(default_factory=list)
-    """The replicas that served no operation after all faults were healed. See `require.all_replicas_recover`."""
+    """The replicas that served no operation after all faults were healed."""
     failover_seconds: float | None = None
     """The longest failover time, as `require` measures it. It is a lower bound if no write succeeded after a fault, and
     None if no write was sent.

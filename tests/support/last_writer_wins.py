@@ -13,7 +13,7 @@ _GOSSIP_SECONDS = 0.25
 
 class LastWriterOptions(ProtocolOptions):
     clock: Literal["wall", "lamport", "version"] = "wall"
-    flaw: Literal["none", "never repairs", "forgets", "no tombstones", "forgets recent changes"] = "none"
+    flaw: Literal["none", "never repairs", "forgets", "no tombstones", "forgets recent changes", "first wins"] = "none"
 
 
 class LastWriterWins(Protocol):
@@ -41,7 +41,7 @@ class LastWriterWins(Protocol):
         f, key = request.operation["f"], request.operation["key"]
         if f == "delete" and self.flaw == "no tombstones":
             self.entries.pop(key, None)
-        elif f != "read":
+        elif f != "read" and not (self.flaw == "first wins" and f == "write" and key in self.entries):
             self._merge({key: [self._next_time(key), self.io.id, request.operation["value"]]})
         self.io.reply(
             request, Outcome.ok(self.entries.get(key, [None])[-1] if f == "read" else False if f == "delete" else None)

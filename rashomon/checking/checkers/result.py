@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import KW_ONLY, asdict, dataclass, field, replace
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from rashomon.checking.checkers.anomalies import RESURRECTED_KEY
 from rashomon.checking.checkers.diagnosis import Diagnosis
@@ -315,6 +315,14 @@ class RejectedOperation:
     """The description of the problem, as returned by `Model.problem`."""
 
 
+class Irregularity(NamedTuple):
+    """A stale read, a duplicate or a change of order that the system allows, with the period in which it arose."""
+
+    guarantee: str
+    first_ns: float
+    last_ns: float
+
+
 @dataclass(frozen=True)
 class CheckResult:
     """The result of one checker for one history."""
@@ -345,6 +353,8 @@ class CheckResult:
     """The malformed operation that prevented the check, if that is why the verdict is `unknown`. `as_json` omits it."""
     unmet: str | None = field(default=None, kw_only=True)
     """The name of the condition for `valid` that the history does not meet, if that is the reason for the verdict."""
+    irregularities: Sequence[Irregularity] = field(default=(), repr=False, compare=False, kw_only=True)
+    """The allowed anomalies that the checker has only measured, such as stale reads. `as_json` omits them."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))
@@ -371,8 +381,8 @@ class CheckResult:
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as a JSON-compatible dictionary."""
-        result = asdict(replace(self, linearization=None))
-        del result["linearization"], result["rejected"]
+        result = asdict(replace(self, linearization=None, irregularities=()))
+        del result["linearization"], result["rejected"], result["irregularities"]
         if self.unmet is None:
             del result["unmet"]
         for finding in (*result["findings"], *result["allowed"]):

@@ -26,7 +26,7 @@ from rashomon.checking.checkers.models.shared.wording import (
     failed_write_seen,
     format_finding,
 )
-from rashomon.checking.checkers.result import CheckResult, Finding, Omission, Verdict, sort_findings
+from rashomon.checking.checkers.result import CheckResult, Finding, Irregularity, Omission, Verdict, sort_findings
 from rashomon.checking.history.events import BadHistory, Event
 from rashomon.checking.history.operations import (
     HistoryOperation,
@@ -80,8 +80,7 @@ class SinglePassChecker(Checker):
         self.findings: list[Finding] = []
         """The violations found so far. Beyond `MAX_FINDINGS`, only the first of each anomaly is added."""
         self.statistics: dict[str, Any] = dict.fromkeys(self.counters, 0)
-        self.history: Sequence[Event] = ()
-        """The history that `check` got last."""
+        self.irregularities: list[Irregularity] = []
         self.delays: list[float] = []
         """The seconds until each change that was late became visible, if the checker measures them."""
 
@@ -94,7 +93,7 @@ class SinglePassChecker(Checker):
         """Return one sentence with the most important statistics."""
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        self.history = history
+        self.irregularities = []
         budget = Budget(options.limits)
         keys = operations = 0
         try:
@@ -111,7 +110,9 @@ class SinglePassChecker(Checker):
         if not operations:
             return self._unknown("there is nothing to check: no client completed an operation")
         findings = sort_findings(self.findings)
-        return CheckResult(self.name, verdict, self.summary(), findings, {"keys": keys, **self.statistics})
+        sentence = self.summary()  # it may add statistics
+        statistics = {"keys": keys, **self.statistics}
+        return CheckResult(self.name, verdict, sentence, findings, statistics, irregularities=self.irregularities)
 
     def _check_keys(self, record: PairedOperations, budget: Budget, model: Model | None) -> int:
         """Check each key in this part of the history, and return the number of keys."""

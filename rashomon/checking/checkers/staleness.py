@@ -43,7 +43,8 @@ from itertools import accumulate
 from typing import Any, NamedTuple
 
 from rashomon.checking.checkers.checker import CheckerTraits, CheckOptions
-from rashomon.checking.checkers.result import CheckResult, Omission
+from rashomon.checking.checkers.guarantees import READS_CURRENT
+from rashomon.checking.checkers.result import CheckResult, Irregularity, Omission
 from rashomon.checking.checkers.single_pass import KeyHistory, SinglePassChecker
 from rashomon.checking.checkers.text.describe import called, returned, seconds, who
 from rashomon.checking.checkers.written_values import (
@@ -163,8 +164,6 @@ class Staleness(SinglePassChecker):
         self._limit_ms: float | None = None
         self._stale_ms: list[float] = []
         self._at_most_ms = 0.0
-        self.stale_periods: list[tuple[float, float]] = []
-        """For each stale read, when its value had certainly been overwritten and when it was called, in nanoseconds."""
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         self._limit_ms = options.staleness_limit_ms
@@ -226,7 +225,7 @@ class Staleness(SinglePassChecker):
             stale_ms = (read.call_ns - overwritten.ns) / 1e6
             self.count("stale")
             self._stale_ms.append(stale_ms)
-            self.stale_periods.append((overwritten.ns, read.call_ns))
+            self.irregularities.append(Irregularity(READS_CURRENT, overwritten.ns, read.call_ns))
             if self._limit_ms is not None and stale_ms > self._limit_ms:
                 self._add_too_stale(history, values, read, overwritten, stale_ms)
         newer = [entry for entry in known if values.is_older(value, entry.value)]

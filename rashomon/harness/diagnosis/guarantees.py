@@ -13,9 +13,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from itertools import chain
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
-from rashomon.checking.checkers.checker import Checker, run_checker
 from rashomon.checking.checkers.diagnosis import Diagnosis
 from rashomon.checking.checkers.guarantees import (
     ASSERTIONS_HOLD,
@@ -36,7 +35,7 @@ from rashomon.checking.checkers.guarantees import (
 from rashomon.checking.checkers.linearizable import Linearizable
 from rashomon.checking.checkers.models.queue.at_least_once import AtLeastOnce
 from rashomon.checking.checkers.models.traits import traits_of
-from rashomon.checking.checkers.result import CheckResult
+from rashomon.checking.checkers.result import CheckResult, Irregularity
 from rashomon.checking.checkers.run.assertions import Assertions
 from rashomon.checking.checkers.run.client_errors import HABITS, ClientErrors
 from rashomon.checking.checkers.run.client_observations import (
@@ -59,7 +58,7 @@ from rashomon.checking.checkers.run.invariants import ReportedViolations
 from rashomon.checking.checkers.run.liveness import Liveness
 from rashomon.checking.checkers.run.missing_updates import find_missing_updates
 from rashomon.checking.checkers.run.operation_evidence import has_declarations
-from rashomon.checking.checkers.run.replica_gap import ReplicaGap
+from rashomon.checking.checkers.run.replica_gap import ReplicaGap, diverged_replicas
 from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.checking.checkers.staleness import Staleness
 from rashomon.checking.checkers.text.finding_text import first_line
@@ -104,7 +103,6 @@ _RULE_BY_HABIT = {
     SHARED_STATE: rules.NO_CLIENT_STATE,
 }
 _MAX_DETAIL_LENGTH = 300
-_Measuring = TypeVar("_Measuring", Staleness, AtLeastOnce)
 
 
 def has_guarantees(spec: RunSpec) -> bool:
@@ -141,8 +139,6 @@ class GuaranteeEvidence:
         statuses: Iterable[Event] = (),
     ) -> None:
         """`missed_stale_reads` is the result of `has_missed_chance`."""
-        self.checkers: list[Checker] = []
-        """The checkers that have already run. `summarize` uses their measurements."""
         self._spec = spec
         self._history = history
         self._injections = injections
@@ -180,16 +176,18 @@ class GuaranteeEvidence:
         violated = violated_guarantees(self._spec, checks)
         silent = _statistic(checks, Liveness.name, "silent_replicas")
         for name in summary.names:
-            is_measured = name == READS_CURRENT and not self._promises_current_reads and name not in violated
-            known = self._measured_staleness() if is_measured else {}
+            # Every read after a loss looks stale, so its age says nothing about the replication.
+            is_measurable = not self._promises_current_reads and violated.isdisjoint((READS_CURRENT, WRITES_KEPT))
+            is_measured = name == READS_CURRENT and is_measurable
+            known = self._measured_staleness(checks) if is_measured else {}
             if name in _OF_DELIVERY:
                 is_measured = True
-                known = self._measured_delivery(name)
+                known = self._measured_delivery(checks, name)
             unmet = dict(unmet_by_run)
             if not (is_measured or self._has_held(name, violated)):
                 unmet[rules.NOT_HIDDEN] = ""
             if name == REPLICAS_RECOVER and silent:
-                unmet[rules.NOT_HIDDEN] = f"{join_names(silent)} never served again"
+                unmet[rules.ALL_RESPOND] = join_names(silent)
                 known = self._tests_of_silence(silent)
             for kind in self._faults_by_kind:
                 self._add_cell(summary, name, kind, unmet, "measured" if is_measured else "held", known.get(kind))
@@ -306,7 +304,8 @@ class GuaranteeEvidence:
             return False
         if guarantee == DELETES_KEPT:  # a store that has lost the write too looks as if it had kept the delete
             return WRITES_KEPT not in violated and self._has_no_gap(lambda gap: gap.write.f == DELETE)
-        return self._has_no_gap(self._is_lost_write)
+        # Replicas that have diverged cannot both keep their writes.
+        return self._has_no_gap(self._is_lost_write) and not diverged_replicas(self._gaps or ())
 
     def _has_converged(self, checks: Sequence[CheckResult]) -> bool:
         """Return whether the reads returned only written values, and the final reads found that the replicas had caught up."""
@@ -358,20 +357,10 @@ class GuaranteeEvidence:
         later = [fault for fault in possible if fault.ended_or_never >= last_ns] or possible[-1:]
         return ([fault for fault in later if replica in fault.replicas] or later)[:1]
 
-    def _after_check(self, kind: type[_Measuring]) -> _Measuring:
-        """Return a checker that has checked the history as it was recorded. It runs only if `checkers` has none."""
-        for checker in self.checkers:
-            if type(checker) is kind and checker.history is self._history:
-                return checker
-        checker = kind()
-        run_checker(checker, self._history, check_options(self._spec))
-        self.checkers.append(checker)
-        return checker
-
-    def _measured_staleness(self) -> dict[str, GuaranteeTest]:
+    def _measured_staleness(self, checks: Sequence[CheckResult]) -> dict[str, GuaranteeTest]:
         """Return the staleness of the worst read under each kind of fault that had a stale read."""
         stale_ms_by_kind: dict[str, float] = {}
-        for overwritten_ns, read_ns in self._after_check(Staleness).stale_periods:
+        for _, overwritten_ns, read_ns in _irregularities(checks, READS_CURRENT):
             for kind in kinds_of_injections(faults_behind(self._injections, overwritten_ns, read_ns)) or [NO_FAULT]:
                 stale_ms_by_kind[kind] = max(stale_ms_by_kind.get(kind, 0.0), (read_ns - overwritten_ns) / 1e6)
         return {
@@ -379,13 +368,11 @@ class GuaranteeEvidence:
             for kind, stale_ms in stale_ms_by_kind.items()
         }
 
-    def _measured_delivery(self, guarantee: str) -> dict[str, GuaranteeTest]:
+    def _measured_delivery(self, checks: Sequence[CheckResult], guarantee: str) -> dict[str, GuaranteeTest]:
         """Return the number of duplicated or reordered elements under each kind of fault that had any."""
         count_by_kind = Counter[str]()
-        for irregularity in self._after_check(AtLeastOnce).irregularities:
-            if irregularity.guarantee == guarantee:
-                faults = faults_behind(self._injections, irregularity.first_ns, irregularity.last_ns)
-                count_by_kind.update(kinds_of_injections(faults) or [NO_FAULT])
+        for _, first_ns, last_ns in _irregularities(checks, guarantee):
+            count_by_kind.update(kinds_of_injections(faults_behind(self._injections, first_ns, last_ns)) or [NO_FAULT])
         return {
             kind: GuaranteeTest(guarantee=guarantee, faults=kind, outcome="measured", elements=count)
             for kind, count in count_by_kind.items()
@@ -394,6 +381,10 @@ class GuaranteeEvidence:
 
 def _statistic(checks: Sequence[CheckResult], checker: str, name: str) -> list[str]:
     return [item for check in checks if check.checker == checker for item in check.statistics.get(name, ())]
+
+
+def _irregularities(checks: Sequence[CheckResult], guarantee: str) -> list[Irregularity]:
+    return [item for check in checks for item in check.irregularities if item.guarantee == guarantee]
 
 
 def _is_decided(check: CheckResult) -> bool:

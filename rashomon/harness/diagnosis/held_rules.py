@@ -159,6 +159,13 @@ DECIDED = HeldRule(
     problem="The runs with such a fault could not be checked completely",
     advice="Remove the cause, and run again",
 )
+ALL_RESPOND = HeldRule(
+    name="all respond",
+    guarantees=(REPLICAS_RECOVER,),
+    state="unknown",
+    problem="A replica served nothing after healing, so its recovery from the other faults is unknown",
+    advice="Read its log, and test these faults in separate runs",
+)
 NOT_HIDDEN = HeldRule(
     name="not hidden",
     state="unknown",
@@ -198,6 +205,7 @@ RULES = (
     NO_CLIENT_STATE,
     DECLARED_MODEL,
     DECIDED,
+    ALL_RESPOND,
     NOT_HIDDEN,
     NO_DOUBTFUL_RETURN,
     ALL_DELIVERED,

@@ -180,9 +180,15 @@ class Clients:
         times = (client.last_effect_at[kind] for client in self._clients if kind in client.last_effect_at)
         return max(times, default=None)
 
-    def probe(self, timeout_seconds: float, required: Collection[OperationKind] = ()) -> dict[OperationKind, str]:
-        """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
+    def probe(
+        self, timeout_seconds: float, required: Collection[OperationKind] = (), replica: str | None = None
+    ) -> dict[OperationKind, str]:
+        """Test whether the system, or one replica, works again. Returns the error of each kind of operation that keeps
+        failing.
+        """
         context = self.context if self._probe_resends else replace(self.context, resend_unknown=False)
+        if replica is not None:
+            context = replace(context, replicas=(replica,), members=None)
         probe = ProbeClient(context, self._clients, timeout_seconds, required)
         self._run_to_the_end([probe], timeout_seconds)
         return probe.errors

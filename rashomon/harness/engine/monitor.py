@@ -27,7 +27,7 @@ import logging
 import math
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import cycle
@@ -114,7 +114,13 @@ class Leaders:
         """
         self._observed = observed
         self._role = cluster.leader_role
-        self._roles = results_by_item(partial(role_of, cluster), cluster.replicas)
+        self.known_followers: set[str] = set()
+        """The replicas that have ever reported another role than the leader's."""
+        self._set_roles(results_by_item(partial(role_of, cluster), cluster.replicas))
+
+    def _set_roles(self, role_by_replica: Mapping[str, str | None]) -> None:
+        self._roles = role_by_replica
+        self.known_followers |= {name for name, role in role_by_replica.items() if role not in (None, self._role)}
 
     def __call__(self) -> list[str]:
         if self._role is None:
@@ -130,7 +136,7 @@ class Leaders:
         return unknown[0] if unknown and not self() and len(unknown) < len(self._roles) else None
 
     def update(self, samples: Iterable[Sample]) -> None:
-        self._roles = {sample["replica"]: sample["role"] for sample in samples}
+        self._set_roles({sample["replica"]: sample["role"] for sample in samples})
 
 
 def simultaneous_leaders(samples: Iterable[Sample]) -> list[str]:

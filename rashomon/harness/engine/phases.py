@@ -23,7 +23,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import ClassVar, Protocol
 
-from rashomon.checking.checkers.run.liveness import PROGRESS, SILENT, observation
+from rashomon.checking.checkers.run.liveness import PROGRESS, observation
 from rashomon.checking.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.checking.history.events import FINAL_READS, WORK_OVER
 from rashomon.common.errors import NOTICES, BadInput, RunFailed
@@ -32,7 +32,7 @@ from rashomon.faults.services import services_of
 from rashomon.harness.engine.addressing import recorder_of_clients
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.cut_off_reads import CutOffReads, aims_reads
-from rashomon.harness.engine.monitor import LinkPings, role_of
+from rashomon.harness.engine.monitor import LinkPings
 from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
 from rashomon.harness.engine.opening import Opening, has_default_schedule
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
@@ -40,6 +40,7 @@ from rashomon.harness.engine.recovery.after_healing import RecoveryReads, checks
 from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
 from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
+from rashomon.harness.engine.recovery.silent_replicas import SilentReplicas
 from rashomon.harness.engine.recovery.stall import confirm_stall, describe_stall, stopped_replicas
 from rashomon.harness.engine.run_part import ActiveRun, RunPart
 from rashomon.harness.engine.scenario import planned_injections
@@ -385,25 +386,13 @@ class Phases:
             ReplicaRecovery(run).run(self._history, self._tick)
         if self._spec.patient_final_reads:
             reads = VerifiedFinalReads if self._spec.verifies_recovery else PatientFinalReads
+            silent_replicas = SilentReplicas(run)
             failed = reads(run).run()
-            self._record_silent_replicas()
+            silent_replicas.record()
         else:
             failed = self.clients.send_final_reads_once(self._spec.recovery_seconds)
         if failed:
             self._history.note(f"{failed} of the final operations did not succeed")
-
-    def _record_silent_replicas(self) -> None:
-        silent = [replica for replica in self.clients.present_replicas if self._is_silent(replica)]
-        if silent and not self._must_end():
-            self._history.append(observation(SILENT, f"{', '.join(silent)} served no operation after healing", silent))
-
-    def _is_silent(self, replica: str) -> bool:
-        activity = self.clients.activity
-        if activity.was_contacted_after_healing(replica):
-            return not activity.has_worked_after_healing(replica)
-        # Clients that follow the leader send nothing to followers, so only the harness can notice an unresponsive
-        # follower.
-        return self.active_run.environment.leaders is not None and role_of(self._cluster, replica) is None
 
     def _must_end(self) -> bool:
         """Return whether the run has to end early, because it was interrupted, an error occurred, an operation cannot

@@ -205,7 +205,7 @@ class Measurement:
         for victim in leaders[:1] or candidates:
             self._begin(f"{victim} was paused, and no other replica has taken a write yet")
             cluster.pause(victim)
-            if self._time_failover(victim, usual_seconds, is_leader=bool(leaders)):
+            if self._time_failover(victim, usual_seconds, is_leader=len(leaders) == 1):
                 return victim
             cluster.resume(victim)
             self.probe.await_write([victim] if victim in writers else members, _TIMEOUT_SECONDS)

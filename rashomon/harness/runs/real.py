@@ -5,7 +5,6 @@ Whatever only some runs do is a part (`engine/run_part.py`).
 
 from __future__ import annotations
 
-import json
 import math
 import secrets
 import shutil
@@ -22,6 +21,7 @@ from rashomon.checking.checkers.run.conditions import CALLS_WORKED, STAYED_INSID
 from rashomon.checking.checkers.run.fault_evidence import bypassed_faults
 from rashomon.checking.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.checking.history.events import HistoryWriter
+from rashomon.checking.history.faults import find_injections
 from rashomon.common.errors import RashomonError, announce
 from rashomon.common.fault_catalog import fault_traits
 from rashomon.faults.cluster import ClusterError
@@ -244,7 +244,7 @@ class RealRun:
         if shared := system.shared_by_clients():
             history.append(shared_state(shared))
         if system.traits.roles_come_from_client:
-            self._note_leaders()
+            self._note_leaders(history)
         for note in cluster.host.notes():
             self.record.note(note)
 
@@ -310,14 +310,21 @@ class RealRun:
             )
         return Phases
 
-    def _note_leaders(self) -> None:
+    def _note_leaders(self, history: HistoryWriter) -> None:
         """Add a note if several replicas claimed to be the leader at once. A fault may then have hit the wrong leader."""
-        with suppress(OSError), (self.directory / "statuses.jsonl").open(encoding="utf-8") as samples:
-            if leaders := simultaneous_leaders(map(json.loads, samples)):
-                self.record.note(
-                    f"{', '.join(leaders)} reported being the leader at the same time, as in a sharded system, so a fault that "
-                    "targets the leader may hit any of them; if there can be only one leader, fix the client's `role` method"
-                )
+        samples = []
+        with suppress(OSError):
+            samples = saved_statuses(self.directory)
+        if not (leaders := simultaneous_leaders(samples)):
+            return
+        first_fault_ns = min((fault.begun_at for fault in find_injections(history.recorded())), default=math.inf)
+        claim = f"{', '.join(leaders)} reported being the leader at the same time"
+        consequence = "so a fault that targets the leader may hit any of them"
+        if simultaneous_leaders(sample for sample in samples if sample["time"] < first_fault_ns):
+            advice = "if there can be only one leader, fix the client's `role` method"
+            self.record.note(f"{claim}, as in a sharded system, {consequence}; {advice}")
+        else:
+            self.record.note(f"{claim}, but only since the faults began, {consequence}")
 
     def _save_logs(self, cluster: RealCluster, history: HistoryWriter) -> None:
         """Save the replicas' logs and the state of the network, which are lost when the cluster stops."""

@@ -261,8 +261,6 @@ class _Run:
             record.checks = with_facts(self._acceptance.check(checkers, options))
             record.accepted = self._acceptance.accepted()
             add_statements(self.spec, record.checks)
-            if record.guarantee_evidence:
-                record.guarantee_evidence.checkers += checkers
         record.seconds["check"] = round(time.monotonic() - began, 3)
 
     def _report(self) -> None:

@@ -288,6 +288,10 @@ class Description(DescriptionPart):
         default=True,
         description="Whether a replica that serves reads must have every acknowledged write when `recovery_seconds` end.",
     )
+    may_stay_away: bool = Field(
+        default=False,
+        description="Whether a replica may stop serving for good after a fault, as when it needs an operator to rejoin.",
+    )
     cache_seconds: float = Field(
         default=0.0,
         ge=0,

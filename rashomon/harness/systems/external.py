@@ -171,6 +171,7 @@ class ExternalSystem(System):
             records_syncs=is_started,
             can_be_watched=is_started,
             membership_requirements="a description without `kinds`" if description.kinds else _FOR_MEMBERSHIP,
+            replicas_may_stay_away=description.may_stay_away,
             redirects_to_leader=False,
             roles_come_from_client=True,
         )

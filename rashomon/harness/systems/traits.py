@@ -69,6 +69,9 @@ class SystemTraits(NamedTuple):
     replicas is a request, and faults leave the empty responses alone.
     """
 
+    replicas_may_stay_away: bool = False
+    """Whether a replica may serve nothing after the faults are healed, although it has served before."""
+
     # What clients do
 
     redirects_to_leader: bool = True

@@ -34,6 +34,13 @@ class AcknowledgedChange(NamedTuple):
     key: str
 
 
+class Refusal(NamedTuple):
+    name: str
+    """The exception's class, or the status."""
+    kind: str
+    """The whole error, without the parts that differ between replicas."""
+
+
 class AimedRead(NamedTuple):
     replica: str
     key: str
@@ -65,6 +72,9 @@ class ReplicaActivity:
         self._lock = threading.Lock()
         self._served: dict[str, int] = {}
         """For each replica that has completed an operation, the invocation time of its last success."""
+        self._early_servers: Collection[str] = ()
+        """The replicas that had completed an operation when the first fault began."""
+        self._last_outcome_by_replica: dict[str, Outcome] = {}
         self._change_by_replica: dict[str, AcknowledgedChange] = {}
         self._change_by_key: dict[str, AcknowledgedChange] = {}
         self._resting_changes: list[AcknowledgedChange] = []
@@ -81,6 +91,7 @@ class ReplicaActivity:
     def record(self, replica: str, outcome: Outcome, called: int) -> None:
         """Record the outcome of one attempt. `called` is the invocation time of the operation, on the history's clock."""
         with self._lock:
+            self._last_outcome_by_replica[replica] = outcome
             if outcome.type == "ok":
                 self._served[replica] = called
             elif self._standby_errors is None and self._may_come_from_standby(outcome):
@@ -137,6 +148,7 @@ class ReplicaActivity:
             self.roles.faults_began()
         with self._lock:
             if self._standby_errors is None:
+                self._early_servers = set(self._served)
                 self._standby_errors = frozenset(
                     error
                     for replica, errors in self._early_errors.items()
@@ -166,6 +178,29 @@ class ReplicaActivity:
         """Return whether the replica gave a healthy response to an operation that was called after healing."""
         return replica in self._working_after_healing
 
+    def was_standby(self, replica: str) -> bool:
+        """Return whether the replica has never served an operation, and refused like a standby before the first fault."""
+        errors = self._early_errors.get(replica, {})
+        return replica not in self._served and not errors.keys().isdisjoint(self._standby_errors or ())
+
+    def may_have_standbys(self, replicas: Iterable[str]) -> bool:
+        """Return whether a healthy replica may refuse everything. It may not if all served before the first fault."""
+        has_refusing_role = self._has_standbys or bool(self._standby_errors)
+        return has_refusing_role and any(replica not in self._early_servers for replica in replicas)
+
+    def serves_now(self, replica: str) -> bool:
+        """Return whether the latest attempt on the replica succeeded."""
+        outcome = self._last_outcome_by_replica.get(replica)
+        return outcome is not None and outcome.type == "ok"
+
+    def last_refusal(self, replica: str) -> Refusal | None:
+        """Return how the replica declined the latest attempt, or None if it served that attempt or did not respond."""
+        outcome = self._last_outcome_by_replica.get(replica)
+        if outcome is None or outcome.type == "ok" or is_connect_failure(outcome.error):
+            return None
+        error = OperationError.parse(outcome.error or "")
+        return Refusal(error.name, _kind_of_error(outcome)) if error.is_refusal else None
+
     def _is_refusal_of_standby(self, replica: str, outcome: Outcome) -> bool:
         has_always_refused = replica in self._early_errors and replica not in self._served
         return has_always_refused and OperationError.parse(outcome.error or "").is_listed_refusal
@@ -187,7 +222,7 @@ class ReplicaActivity:
 
 
 def _kind_of_error(outcome: Outcome) -> str:
-    """Return the outcome's error message with every number replaced by 0, to ignore differences in replicas, addresses
-    and terms.
+    """Return the outcome's error message with every number replaced by 0, to ignore differences in replicas, addresses,
+    terms and hexadecimal IDs.
     """
-    return re.sub(r"\d+", "0", outcome.error or "")
+    return re.sub(r"\b[0-9a-f]{8,}\b|\d+", "0", outcome.error or "")

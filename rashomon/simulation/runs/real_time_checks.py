@@ -11,6 +11,7 @@ from pathlib import Path
 
 from rashomon.checking.checkers import CHECKERS
 from rashomon.checking.checkers.checker import CheckerTraits, CheckOptions, Limits
+from rashomon.checking.checkers.run.conditions import NOT_RECOVERED
 from rashomon.checking.checkers.run.liveness import (
     CRASHED,
     DIED,
@@ -91,7 +92,11 @@ def rule_out_delays(spec: RunSpec, simulated: SimulationResult, interrupt: threa
     for result in run_checkers(make_checkers(spec), simulated.events, serial_check_options(spec, interrupt)):
         for finding in result.findings:
             is_limit = declared_traits(CHECKERS.trusted(finding.checker), CheckerTraits).measures_performance
-            if is_limit or finding.anomaly in (CRASHED, NO_PROGRESS) or WORKLOADS[spec.workload.name].is_eventual:
+            if (
+                is_limit
+                or finding.anomaly in (CRASHED, NO_PROGRESS, NOT_RECOVERED)
+                or WORKLOADS[spec.workload.name].is_eventual
+            ):
                 raise NeedsRealTime(
                     f"virtual time delayed a node that polled without sleeping by {simulated.added_delay_ns / SECOND:.1f} s, "
                     f"which may have caused a finding ({finding.anomaly})"

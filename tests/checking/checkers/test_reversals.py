@@ -103,11 +103,16 @@ After 5 s without faults, n3 still lacked writes to key a.\
     [
         ("write 1, write 2, read 2, kill", True),
         ("kill, wait, write 1, write 2, read 2, kill", True),
-        ("write 1, write 2, read 2", False),  # such a store resolves its conflicts like that
-        ("write 1, write 2, read 2, no-effect", False),
-        ("write 1, write 2, read 2, kill, wait, other-key", False),
+        ("write 1, write 2, read 2", True),
+        ("write 1, write 2", True),
+        ("write 1, write 2, kill", True),
+        ("lag, write 1, write 2", False),  # it forwards to several nodes, and the second may not have had the 1
+        ("lag, write 1, write 2, read 2, no-effect", False),
+        ("lag, write 1, write 2, read 2, kill", True),
+        ("lag, write 1, wait, wait, wait, wait, wait, wait, write 2", True),
+        ("write 1, kill, write 2", False),
         ("write 1, kill, write 2, read 2, kill", False),  # a replica that forwards may have turned to another node
-        ("write 1, write 2, kill, read 2, kill", False),
+        ("write 1, write 2, kill, read 2, kill", True),
         ("other 5, other 6, other 5, write 1, write 2, read 2, kill", False),  # it balances between several nodes
         ("other 5, other 5, other 6, other 6, write 1, write 2, read 2, kill", True),
         ("other 0, other 5, other 0, write 1, write 2, read 2, kill", True),  # the key may have been deleted
@@ -116,7 +121,6 @@ After 5 s without faults, n3 still lacked writes to key a.\
 )
 def test_a_reversal_is_a_loss_only_if_forwarding_cannot_explain_it(steps, is_lost):
     run = Run("staleness")
-    final = {"a": 1}
     for action, *numbers in map(str.split, steps.split(", ")):
         number = int(numbers[0]) if numbers else 0
         if action == "write":
@@ -127,16 +131,30 @@ def test_a_reversal_is_a_loss_only_if_forwarding_cannot_explain_it(steps, is_los
             event = {"process": 999, "f": "read", "key": "b", "value": None, "replica": "n2"}
             run.add({**event, "type": "invoke"})
             run.add({**event, "type": "ok", "result": number or None})
-        elif action == "other-key":
+        elif action == "lag":
             run.send("write", "c", 1)
-            run.send("write", "c", 2)
-            run.read("c", 2)
-            final["c"] = 1
+            run.read("c", None)
+            run.read("c", 1)
         elif action == "wait":
             run.wait()
         else:
             run.inject("kill", effective=action == "kill")
             run.heal()
-    run.finish(final)
+    run.finish({"a": 1})
     gaps = without_conflicts(find_missing_updates(run.events, MODELS["register"]()), lambda: run.events)
-    assert [gap.write.value for gap in gaps] == ([2] if is_lost else [])
+    assert {gap.write.value for gap in gaps} == ({2} if is_lost else set())
+
+
+@pytest.mark.parametrize(
+    ("steps", "have_clocks_differed", "is_lost"),
+    [
+        ("n1 write 1, n2 read 1, n2 write 2", False, True),
+        ("n1 write 1, n2 read 1, n2 write 2", True, False),  # n2's clock may have been behind
+        ("n1 write 1, n2 read 1, n2 write 2, n2 read 2", True, True),
+        ("n1 write 1, n2 write 2", False, False),
+    ],
+)
+def test_a_replica_may_ignore_an_overwrite_of_a_known_value_only_if_clocks_differ(steps, have_clocks_differed, is_lost):
+    run = run_of(steps)
+    gaps = find_missing_updates(run.events, MODELS["register"]())
+    assert bool(without_conflicts(gaps, lambda: run.events, have_clocks_differed)) == is_lost

@@ -548,7 +548,7 @@ def test_a_silent_replica_casts_doubt_on_the_other_faults():
     run.finish({}, observation(SILENT, "", ["n2"]))
     assert run.row(RECOVERY) == {"no fault": "unknown", "network": "n2 never served again", "pause": "unknown"}
     assert explain_shortfall(run.guarantees(), RECOVERY, "no fault") == snapshot(
-        "A finding of the same run could have hidden a violation (n2 never served again). Fix the findings first."
+        "A replica served nothing after healing, so its recovery from the other faults is unknown (n2). Read its log, and test these faults in separate runs."
     )
 
 

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from unittest.mock import Mock
-
 import pytest
 
-from rashomon.checking.checkers.checker import run_checker
 from rashomon.checking.checkers.guarantees import (
     ASSERTIONS_HOLD,
     INVARIANTS_HOLD,
@@ -24,8 +21,8 @@ from rashomon.checking.checkers.run.conditions import (
 )
 from rashomon.checking.checkers.run.liveness import SILENT, observation
 from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.checking.checkers.staleness import Staleness
-from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.campaign.checks import check_options, make_checkers
+from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from tests.support.specs import spec_of
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES, Run, with_data
@@ -187,21 +184,38 @@ def test_a_measurement_has_the_worst_stale_read():
     assert [(test.outcome, test.stale_ms) for test in tests] == [("measured", 4500), ("measured", 0)]
 
 
-@pytest.mark.parametrize(("is_same_history", "further_checks"), [(True, 0), (False, 1)])
-def test_staleness_is_measured_once_in_the_recorded_history(monkeypatch, is_same_history, further_checks):
-    run = with_data("staleness")
+def run_with_stale_read(**spec):
+    run = with_data("staleness", **spec)
     run.send("write", "a", 2)
     run.wait(2)
     run.read("a", 1, "n2")
+    return run
+
+
+def stale_ms_in_table(run):
+    return max(test.stale_ms for test in run.guarantees().tests)
+
+
+def test_the_table_has_the_staleness_that_the_checker_has_measured():
+    run = run_with_stale_read()
     run.finish({"a": 2})
-    expected = run.guarantees()
-    evidence = run.evidence()
-    evidence.checkers.append(checker := Staleness())
-    checker.check(run.events if is_same_history else [], check_options(run.spec))
-    monkeypatch.setattr("rashomon.harness.diagnosis.guarantees.run_checker", spy := Mock(wraps=run_checker))
-    assert evidence.summarize(run.checks, True) == evidence.summarize(run.checks, True) == expected
-    assert any(test.stale_ms for test in expected.tests)
-    assert spy.call_count == further_checks
+    assert stale_ms_in_table(run) == run.checks[0].statistics["most_ms"] > 0
+
+
+def test_an_accepted_loss_is_no_staleness():
+    run = with_data("staleness", accept=[{"lost_before": "crash", "within_seconds": 5, "reason": "It syncs late."}])
+    run.send("write", "a", 2)
+    run.inject("kill")
+    run.heal()
+    run.finish({"a": 1})
+    run.checks = KnownFindings(run.spec, run.events, list).check(make_checkers(run.spec), check_options(run.spec))
+    assert stale_ms_in_table(run) == run.checks[0].statistics["most_ms"] == 0
+
+
+def test_the_reads_after_a_loss_are_not_shown_as_staleness():
+    run = run_with_stale_read()
+    run.finish({"a": 1}, caught_up=Finding("conditions", "lost write", "A write was lost.", "a"))
+    assert stale_ms_in_table(run) == 0
 
 
 @pytest.mark.parametrize(

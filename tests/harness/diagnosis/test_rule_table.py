@@ -20,7 +20,7 @@ EVERY_CELL = {"effective fault", "earlier write", "no client state", "declared m
 BY_GUARANTEE = {
     WRITES: {"compared replicas", "lasting write", "no doubtful return", "all delivered"},
     DELETES: {"compared replicas", "lasting delete"},
-    RECOVERY: {"no later restart", "healed", "own replica", "plain reads"},
+    RECOVERY: {"no later restart", "healed", "own replica", "plain reads", "all respond"},
     READS: {"later read", "plain reads"},
 }
 BY_KIND = {"power loss": {"tracked files", "reached data"}}
@@ -50,7 +50,7 @@ def test_the_rules_of_each_cell(guarantee):
 def test_a_cell_is_unknown_if_it_was_tested_but_the_result_is_in_doubt():
     assert names(state="unknown") == {
         *("tracked files", "reached data", "no later restart", "healed", "no doubtful return", "all delivered"),
-        *("own replica", "plain reads", "no client state", "declared model", "decided", "not hidden"),
+        *("own replica", "plain reads", "no client state", "declared model", "decided", "not hidden", "all respond"),
     }
 
 

@@ -180,7 +180,7 @@ def test_a_replica_that_never_comes_back_is_named(tmp_path, system):
     run = Run(spec_for(tmp_path, system, replicas=3, victim="n3", options="{seconds: 1000}"))
     assert run.silent == ["n3"]
     assert run.seconds >= RECOVERY_SECONDS - 1
-    assert run.results["liveness"].verdict == "valid"
+    assert (run.results["liveness"].verdict, run.results["conditions"].verdict) == ("valid", "violation")
     assert snapshot("n3 served no operation after healing") in wording(run.results["liveness"].sentence)
 
 

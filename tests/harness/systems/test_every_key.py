@@ -96,6 +96,7 @@ OPTIONAL: dict[str, Any] = {
     "leader_role": "primary",
     "consistency": "linearizable",
     "converges": False,
+    "may_stay_away": True,
     "cache_seconds": 5.0,
     "options": {"isolation": "strong"},
     "levels": {"strong": "serializable"},
@@ -314,6 +315,7 @@ def observe(system: ExternalSystem) -> list[object]:
     seen += [command_of(system, "promote", "n1"), command_of(system, "rejoin", "n1"), fences_old_primary(system)]
     seen += [system.consistency, system.case_defaults.may_promise_less, system.case_defaults.workload_defaults]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
+    seen.append(system.traits.replicas_may_stay_away)
     seen.append(system.client_interface.fitted_load(ClientsSpec().model_dump(), 3))
     if description.compose:
         seen.append(Services(1, SimpleNamespace(record=SimpleNamespace(name="", data=Path())), system).allowed_hosts)

@@ -73,6 +73,7 @@ def test_a_correct_store_is_valid(clock, mode, seed):
     [
         ("never repairs", PARTITION, {"replica behind"}),
         ("forgets", RESTART, {"lost write"}),
+        ("first wins", RESTART, {"lost write"}),
         ("no tombstones", PARTITION, {"resurrected key"}),
     ],
 )

@@ -7,6 +7,7 @@ evidence. Every entry point gets its verdict through this module.
     WORKS_AGAIN          after healing, the workload's operations succeed on fresh keys     `workloads/probe_client.py`
     DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery/evidence.py`
     CAUGHT_UP            no replica that serves reads still lacks an acknowledged write     the same
+    SERVES_AGAIN         each replica that had worked responds normally after healing       `engine/recovery/silent_replicas.py`
     WAITED_FOR_DATA      the run did not stop waiting for missing data                      `unconfirmed_losses.py`
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
     STAYED_INSIDE        no connection to an outside server was blocked; findings need it too    `runs/real.py`
@@ -17,11 +18,11 @@ evidence. Every entry point gets its verdict through this module.
 
 A history that does not come from a run needs only the first condition.
 
-`minimum_operations: 0` drops the first two conditions, and a run without final reads drops the third and the fourth. A
-scenario drops all four by default. If a custom model declares neither `changes` nor `observations`, every function that
+`minimum_operations: 0` drops the first two conditions, and a run without final reads drops the next three. A
+scenario drops all five by default. If a custom model declares neither `changes` nor `observations`, every function that
 was tried must succeed once.
 
-Some defects meet all conditions: a replica that refuses every request, old keys that can be read but no longer changed,
+Some defects meet all conditions: a replica that has never worked, old keys that can be read but no longer changed,
 an element that a queue drops during a `dequeue` with an unknown outcome, and a log that forgets its committed offsets.
 """
 
@@ -55,6 +56,7 @@ OPERATIONS_WORKED: Final = "the deciding operations worked"
 WORKS_AGAIN: Final = "the system works again"
 DATA_SEEN_AGAIN: Final = "the data was seen again"
 CAUGHT_UP: Final = "the replicas caught up"
+SERVES_AGAIN: Final = "the replicas serve again"
 WAITED_FOR_DATA: Final = "missing data was awaited"
 FIX_EXERCISED: Final = "the replay exercised the fix"
 STAYED_INSIDE: Final = "the project needed no outside server"
@@ -64,6 +66,7 @@ RESPONSES_UNDERSTOOD: Final = "the responses were understood"
 TEST_SOUND: Final = "the test itself was sound"
 
 UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE = "unreadable key", "replica behind", "lost write"
+NOT_RECOVERED: Final = "replica not recovered"
 UNDECLARED_MODEL: Final = (
     "not checked: whether a change took effect and was observed, because the model declares no `changes` and "
     "`observations`"
@@ -148,7 +151,9 @@ class Conditions(Checker):
 
     name = "conditions"
     question = "Did the operations work, and was the data there after healing, on every replica?"
-    traits = CheckerTraits(shown_by_final_reads=(UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE, RESURRECTED_KEY))
+    traits = CheckerTraits(
+        shown_by_final_reads=(UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE, RESURRECTED_KEY, NOT_RECOVERED)
+    )
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         unmet = list(self._unmet_after_healing(history, options)) if options.verifies_recovery else []
@@ -163,7 +168,10 @@ class Conditions(Checker):
     def _unmet_after_healing(self, history: Sequence[Event], options: CheckOptions) -> Iterator[CheckResult]:
         recorded = recorded_conditions(history)
         is_probed = options.minimum_operations and options.scenario is None
-        for condition in (WORKS_AGAIN, DATA_SEEN_AGAIN, CAUGHT_UP) if is_probed else (DATA_SEEN_AGAIN, CAUGHT_UP):
+        conditions = [WORKS_AGAIN, DATA_SEEN_AGAIN, CAUGHT_UP] if is_probed else [DATA_SEEN_AGAIN, CAUGHT_UP]
+        if SERVES_AGAIN in recorded:  # it is recorded only if it is not met
+            conditions.append(SERVES_AGAIN)
+        for condition in conditions:
             event = recorded.get(condition)
             if event is None:
                 sentence = "the run ended before its recovery was verified, so it may have missed a lost write"

@@ -14,8 +14,8 @@ timeout. The verdict is then `unknown`. It is also `unknown` if an earlier fault
 
 There are five more kinds of events:
 
-- `silent` lists replicas that served no operation after healing. They appear in the statistic `silent_replicas`, and do
-  not affect the verdict.
+- `silent` lists replicas that served no operation after healing. They appear in the statistic `silent_replicas`. The
+  condition `SERVES_AGAIN` decides whether that affects the verdict.
 - `unread` means that no final read was sent or succeeded. It makes the verdict `unknown`.
 - `script failed` means that the system's `recover` or `ready` script did not succeed. Limits are then not checked.
 - `stall in logs` is recorded after a stall, and summarizes what the replicas' logs say about it. It can also have a

@@ -16,7 +16,7 @@ from rashomon.checking.checkers.models.traits import load_part, traits_of
 from rashomon.checking.checkers.run.final_reads import final_reads_begin
 from rashomon.checking.checkers.run.lost_operations import FinishedKey, LossRule
 from rashomon.checking.checkers.run.replica_gap import ReplicaGap
-from rashomon.checking.checkers.run.reversals import ForwardingDoubt, find_reversal
+from rashomon.checking.checkers.run.reversals import ForwardingDoubt, find_reversals
 from rashomon.checking.checkers.written_values import canonical_written
 from rashomon.checking.history.events import Event
 from rashomon.checking.history.functions import DELETE, READS
@@ -37,15 +37,19 @@ def find_missing_updates(history: Sequence[Event], model: Model) -> list[Replica
     return [] if rule is None else list(load_part(rule)(history, model))
 
 
-def without_conflicts(gaps: Sequence[ReplicaGap], history: Callable[[], Sequence[Event]]) -> list[ReplicaGap]:
-    """Return the gaps that no conflict explains, under `consistency: eventual`. `history` returns the whole history."""
-    proved = [gap for gap in gaps if gap.served is None and not gap.may_be_conflict]
-    if not (reversals := [gap for gap in gaps if gap.served is not None]):
+def without_conflicts(
+    gaps: Sequence[ReplicaGap], history: Callable[[], Sequence[Event]], have_clocks_differed: bool = False
+) -> list[ReplicaGap]:
+    """Return the gaps that no conflict explains, under `consistency: eventual`. `history` returns the whole history.
+
+    If the clocks have differed, a replica may drop a write at once, because the value that it has seen has a later timestamp.
+    """
+    proved = [gap for gap in gaps if not (gap.is_reversal or gap.may_be_conflict)]
+    reversals = [gap for gap in gaps if gap.is_reversal and (gap.served or not have_clocks_differed)]
+    if not reversals:
         return proved
     doubt = ForwardingDoubt(history())
-    if any(doubt.is_spontaneous(gap.earlier[0]) for gap in reversals):
-        return proved
-    return [*proved, *(gap for gap in reversals if gap.served and not doubt.explains(gap.earlier[0], gap.served))]
+    return [*proved, *(gap for gap in reversals if not doubt.explains(gap.earlier[0], gap.write, gap.served))]
 
 
 def in_transactions(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
@@ -73,8 +77,8 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]
                 if kept is None or (kept.type == "ok" and not precedes(write, kept)):
                     yield ReplicaGap(key, write, read, holder)
                     break
-        if reversal := find_reversal(finished):
-            yield ReplicaGap(key, reversal.write, reversal.final_read, None, reversal.earlier, reversal.served)
+        for write, earlier, served, final_read in find_reversals(finished):
+            yield ReplicaGap(key, write, final_read, None, earlier, served, is_reversal=True)
         begin = min(read.began for read in reads) - 1
         latest = [operation for operation in operations if not operation.is_final or operation in reads]
         for lost in find_missing_causal_writes(latest, begin):

@@ -1,19 +1,25 @@
-"""The findings about data that is unreadable or missing when `recovery_seconds` end."""
+"""The findings about data that is unreadable or missing, and about replicas that are silent, when `recovery_seconds` end."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from rashomon.checking.checkers.anomalies import RESURRECTED_KEY
 from rashomon.checking.checkers.result import Finding, sort_findings
-from rashomon.checking.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
-from rashomon.checking.checkers.run.replica_gap import ReplicaGap
+from rashomon.checking.checkers.run.conditions import (
+    LOST_WRITE,
+    NOT_RECOVERED,
+    REPLICA_BEHIND,
+    UNREADABLE_KEY,
+    Conditions,
+)
+from rashomon.checking.checkers.run.replica_gap import ReplicaGap, diverged_replicas
 from rashomon.checking.checkers.text.describe import DELETED_KEY_RETURNED, returned, seen, via, what, who
 from rashomon.checking.history.events import RESPONSE, Event
 from rashomon.checking.history.functions import DELETE
 from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, grouped
 from rashomon.checking.history.values import single_line
-from rashomon.common.text import list_names
+from rashomon.common.text import counted, join_names, list_names
 
 
 def describe_keys(keys: Sequence[str]) -> str:
@@ -42,20 +48,43 @@ def unreadable_key_finding(
     return _finding(UNREADABLE_KEY, lines, write.key, [write, *failures, working])
 
 
+def silent_replica_finding(
+    replica: str, served: HistoryOperation | None, failure: HistoryOperation | None, waited_seconds: float
+) -> Finding:
+    """Return the finding for a replica that has not worked since the healing.
+
+    `served` is its last success. `failure` is the last attempt, or None if the replica was only asked for its role.
+    """
+    symptom = "did not report its role" if failure is None else "served no operation"
+    lines = [
+        f"{replica} never served again.",
+        f"Its last success was {who(served)}'s {served.f} at {returned(served)}."
+        if served
+        else "It had responded normally before.",
+        f"For {waited_seconds:g} s after healing, it was running but {symptom}, while the cluster worked.",
+    ]
+    if failure is not None:
+        lines.append(f"Its last {failure.f} ended with {single_line(failure.error or 'no reason given')}.")
+    return _finding(NOT_RECOVERED, lines, "", list(filter(None, (served, failure))))
+
+
 def missing_update_findings(
-    updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]
+    updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event], leaders: Collection[str] = ()
 ) -> list[Finding]:
-    """Return a finding for the missing writes and one for the resurrected keys, as far as there are any. Losses come first."""
+    """Return a finding for the missing writes and one for the resurrected keys, as far as there are any. Losses come first.
+
+    `leaders` are the replicas that lead at the end of the run.
+    """
     resurrections = [update for update in updates if update.is_resurrection]
     others = [update for update in updates if not update.is_resurrection]
-    findings = [missing_update_finding(others, recovery_seconds)] if others else []
+    findings = [missing_update_finding(others, recovery_seconds, leaders)] if others else []
     if resurrections:
         findings.append(_resurrection_finding(resurrections, recovery_seconds, history))
     return sort_findings(findings)
 
 
 def earliest_findings(
-    updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]
+    updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event], leaders: Collection[str]
 ) -> list[Finding]:
     """Return the findings of each replica, with the earliest writes that it lacks. Any later fault may have caused a gap, so
     these proofs depend on all faults that the other gaps depend on.
@@ -63,12 +92,12 @@ def earliest_findings(
     ordered = sorted(updates, key=lambda gap: gap.write.call_ns)
     groups = grouped(ordered, lambda gap: (gap.read.replica, gap.holder is None)).values()
     return sort_findings(
-        [finding for gaps in groups for finding in missing_update_findings(gaps, recovery_seconds, history)]
+        [finding for gaps in groups for finding in missing_update_findings(gaps, recovery_seconds, history, leaders)]
     )
 
 
 def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]) -> Finding:
-    key, delete, read, _, (write, served), _ = updates[0]
+    key, delete, read, _, (write, served), *_ = updates[0]
     keys = sorted({update.key for update in updates})
     responses = (event for event in history if RESPONSE in event and event["process"] == delete.process)
     quoted = [
@@ -87,16 +116,23 @@ def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float
     return _finding(RESURRECTED_KEY, lines, key, [write, served, delete, read])
 
 
-def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
+def missing_update_finding(
+    updates: Sequence[ReplicaGap], recovery_seconds: float, leaders: Collection[str] = ()
+) -> Finding:
     """Return the finding for writes that were still missing in the last round of final reads."""
     gap = next((update for update in updates if update.holder is None), updates[0])
-    key, write, read, holder, earlier, served = gap
+    key, write, read, holder, earlier, served, is_reversal = gap
     keys = sorted({update.key for update in updates if update.read.replica == read.replica})
     noun = "changes" if write.f == DELETE else "writes"
+    if holder is None:
+        headline = "An acknowledged write was lost."
+    elif len(rivals := [replica for replica in diverged_replicas(updates) if replica in leaders]) > 1:
+        key_count = counted(len({update.key for update in updates}), "key")
+        headline = f"{join_names(rivals)} still take writes as leaders, and disagree on {key_count}."
+    else:
+        headline = f"{read.replica} never caught up with the other replicas."
     lines = [
-        "An acknowledged write was lost."
-        if holder is None
-        else f"{read.replica} never caught up with the other replicas.",
+        headline,
         f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
         *(
             f"{shown.replica} returned {seen(_result(shown, key))} at {returned(shown)}."
@@ -106,11 +142,11 @@ def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: floa
         f"After {recovery_seconds:g} s without faults, {read.replica} still lacked {noun} to {describe_keys(keys)}.",
     ]
     proof = [write, read, holder or read]
-    if served is not None:
+    if is_reversal:
         lines.insert(
             -1, f"No conflict explains that, because {write.replica} had seen an earlier value before the write."
         )
-        proof += [*earlier, served]
+        proof += [*earlier, served or read]
     return _finding(LOST_WRITE if holder is None else REPLICA_BEHIND, lines, key, proof)
 
 

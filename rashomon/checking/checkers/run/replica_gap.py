@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from rashomon.checking.history.functions import DELETE
@@ -20,6 +20,8 @@ class ReplicaGap(NamedTuple):
     """The operations which show that the value in `read` is older than `write`, if the finding depends on them."""
     served: HistoryOperation | None = None
     """A read in which the replica had returned the value of `write`, before it returned to a superseded value."""
+    is_reversal: bool = False
+    """Whether the replica of `write` had seen the value in `read`, or a successor of it, before that write."""
 
     @property
     def is_resurrection(self) -> bool:
@@ -30,3 +32,9 @@ class ReplicaGap(NamedTuple):
     def may_be_conflict(self) -> bool:
         """Whether all replicas agree on another write, which a store without causality may have preferred."""
         return self.holder is None and self.write.f != DELETE and bool(self.earlier) and self.served is None
+
+
+def diverged_replicas(gaps: Iterable[ReplicaGap]) -> list[str]:
+    """Return the replicas that have acknowledged a write which another lacks, and that lack a write of that other replica."""
+    pairs = {(gap.write.replica, gap.read.replica) for gap in gaps if gap.holder is not None}
+    return sorted({str(writer) for writer, reader in pairs if writer != reader and (reader, writer) in pairs})

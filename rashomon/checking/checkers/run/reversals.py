@@ -1,25 +1,29 @@
-"""Finds a register whose replicas have returned for good to a value that one of them had already replaced.
+"""Finds a register whose replicas end with a value that one of them had already replaced.
 
 A conflict lets an older write win only against a write that was made without knowledge of it. A write *supersedes* a value
 if its replica had acknowledged or returned that value before the write began, or a value that supersedes it.
 
 That assumes that the replica uses its own copy. One that forwards requests may have sent them to different nodes, so
-`ForwardingDoubt` decides whether a reversal proves a loss.
+`ForwardingDoubt` decides whether a reversal proves a loss. What only the client had seen does not count, because an eventually
+consistent store does not follow a client from one replica to another.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from typing import NamedTuple
 
 from rashomon.checking.checkers.run.lost_operations import FinishedKey
 from rashomon.checking.checkers.written_values import NO_VALUE, ambiguous_keys, read_or_written, written_value
 from rashomon.checking.history.events import Event
 from rashomon.checking.history.faults import AFTEREFFECT_NS, find_injections
-from rashomon.checking.history.functions import READS
+from rashomon.checking.history.functions import READS, WRITES
 from rashomon.checking.history.operations import HistoryOperation, end_of, precedes, successes_of
 from rashomon.checking.history.values import canonical
+
+_LAG_FACTOR = 2
+"""Nodes may take this many times longer to get a write than the reads of the run have shown."""
 
 
 class Reversal(NamedTuple):
@@ -27,28 +31,30 @@ class Reversal(NamedTuple):
     """The lost write."""
     earlier: Sequence[HistoryOperation]
     """The write of the old value, and the operation in which the replica of `write` had seen that value or a successor."""
-    served: HistoryOperation
-    """The read that returned the value of `write`."""
+    served: HistoryOperation | None
+    """The read that returned the value of `write`, or None if the write was never seen."""
     final_read: HistoryOperation
-    """The final read of the old value, on the same replica as `served`."""
+    """The final read of the old value, on the same replica as `served`, or else as `write`."""
 
 
-def find_reversal(history: FinishedKey) -> Reversal | None:
-    """Return the proof that all final reads show a superseded value, although a replica had served its successor."""
+def find_reversals(history: FinishedKey) -> Iterator[Reversal]:
+    """Yield the proofs that all final reads show a superseded value. The last successor that a replica has served is first."""
     _, operations, changes, final_reads = history
     values = {canonical(read.result) for read in final_reads}
     if len(values) != 1 or ambiguous_keys(operations):
-        return None
+        return
     source = next((change for change in changes if read_or_written(change) in values), None)
     if source is None or source.type != "ok":  # an indeterminate write may take effect again
-        return None
+        return
     final_by_replica = {read.replica: read for read in final_reads}
     successors = _successors_of(source, operations)
     for read in reversed(successes_of(operations, *READS)):
         if read.replica in final_by_replica and read_or_written(read) in successors:
             write, evidence = successors[read_or_written(read)]
-            return Reversal(write, (source, evidence), read, final_by_replica[read.replica])
-    return None
+            yield Reversal(write, (source, evidence), read, final_by_replica[read.replica])
+            break
+    for write, evidence in successors.values():
+        yield Reversal(write, (source, evidence), None, final_by_replica.get(write.replica, final_reads[0]))
 
 
 class ForwardingDoubt:
@@ -57,14 +63,17 @@ class ForwardingDoubt:
     def __init__(self, history: Sequence[Event]) -> None:
         self._faults = [fault for fault in find_injections(history) if not fault.had_no_effect]
         self._has_alternated = self._has_alternating_reads(history)
+        self._lag_ns = _longest_lag_ns(history)
 
-    def explains(self, first_write: HistoryOperation, served: HistoryOperation) -> bool:
-        """Return whether the operations from the old write to the read of the new one may have reached different nodes."""
-        return self._has_alternated or self._is_disturbed(first_write.call_ns, served.return_ns or served.call_ns)
-
-    def is_spontaneous(self, first_write: HistoryOperation) -> bool:
-        """Return whether no fault can have caused a reversal. The store then resolves its ordinary conflicts like that."""
-        return not self._is_disturbed(first_write.call_ns, math.inf)
+    def explains(self, first_write: HistoryOperation, write: HistoryOperation, served: HistoryOperation | None) -> bool:
+        """Return whether the operations from the old write to the new one, or to its read, may have reached different nodes."""
+        last = served or write
+        if self._has_alternated or self._is_disturbed(first_write.call_ns, last.return_ns or last.call_ns):
+            return True
+        if served is not None and self._is_disturbed(first_write.call_ns, math.inf):
+            return False  # a later fault has undone a write that had prevailed
+        # n1: write 1 (forwarded to a)   n1: write 2 (forwarded to b, before the 1 has reached b)   final read -> 1
+        return write.call_ns - (first_write.return_ns or 0) <= _LAG_FACTOR * self._lag_ns
 
     def _is_disturbed(self, first_ns: float, last_ns: float) -> bool:
         return any(
@@ -85,6 +94,27 @@ class ForwardingDoubt:
             time_by_value.pop(value, None)
             time_by_value[value] = event["time"]
         return False
+
+
+def _longest_lag_ns(history: Sequence[Event]) -> int:
+    """Return for how long a replica has missed a write that it had acknowledged itself, and that it returned later."""
+    write_by_value: dict[Hashable, Event] = {}
+    last_read_by_source: dict[Hashable, Event] = {}
+    lag_ns = 0
+    for event in history:
+        if event.get("type") != "ok" or "key" not in event:
+            continue
+        key, replica = event["key"], event.get("replica")
+        if event["f"] in WRITES:
+            write_by_value[key, canonical(event["value"])] = event
+        elif event["f"] in READS:
+            previous = last_read_by_source.get((key, replica), event)
+            last_read_by_source[key, replica] = event
+            write = write_by_value.get((key, canonical(event.get("result"))))
+            other = write_by_value.get((key, canonical(previous.get("result"))))
+            if write and write.get("replica") == replica and (other is None or other["time"] < write["time"]):
+                lag_ns = max(lag_ns, previous["time"] - write["time"])
+    return lag_ns
 
 
 def _successors_of(

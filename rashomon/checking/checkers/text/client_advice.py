@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from rashomon.checking.checkers.result import Finding
 from rashomon.checking.checkers.run.assertions import FAILED_ASSERTION
+from rashomon.checking.checkers.run.conditions import NOT_RECOVERED
 from rashomon.checking.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.checking.history.functions import DELETE, READING
 from rashomon.checking.history.operations import TRANSACTION
@@ -141,7 +142,9 @@ _QUESTIONS = (
         _RETRY,
     ),
     _ClientQuestion("failed write seen", _NOT_DONE, _NOT_DONE),
-    _ClientQuestion(NO_PROGRESS, "does `close` end the connection, and `connect` open a new one?", ""),
+    _ClientQuestion(
+        f"{NO_PROGRESS}, {NOT_RECOVERED}", "does `close` end the connection, and `connect` open a new one?", ""
+    ),
     _ClientQuestion(CRASHED, "", ""),
     _ClientQuestion(FAILED_ASSERTION, "", ""),
 )
@@ -159,8 +162,8 @@ def may_come_from_resending(finding: Finding) -> bool:
     """Return whether a change that took effect twice could explain a finding. Only a delete can make a key disappear."""
     operations = finding.operations
     functions = {operation.get("f") for operation in operations}
-    has_other_cause = finding.ignores_expected_value or finding.anomaly in (NO_PROGRESS, CRASHED, FAILED_ASSERTION)
-    if has_other_cause or functions <= {*READING}:
+    is_about_the_run = finding.anomaly in (NO_PROGRESS, NOT_RECOVERED, CRASHED, FAILED_ASSERTION)
+    if finding.ignores_expected_value or is_about_the_run or functions <= {*READING}:
         return False
     return DELETE in functions or _empty_result(operations) is None
 

@@ -34,11 +34,14 @@ from rashomon.checking.checkers.run.recovery_findings import (
 )
 from rashomon.checking.checkers.run.replica_gap import ReplicaGap
 from rashomon.checking.history.events import BadHistory, Event
+from rashomon.checking.history.faults import find_injections
 from rashomon.checking.history.operation_errors import OperationError
 from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.checking.history.values import canonical
+from rashomon.common.fault_catalog import recorded_fault_traits
 from rashomon.common.text import shorten
 from rashomon.harness.engine.addressing import addressed_replica
+from rashomon.harness.engine.monitor import leaders_among
 from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
 from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.systems.by_name import system_of
@@ -289,7 +292,11 @@ class VerifiedFinalReads(PatientFinalReads):
         events = self._revise(events)
         keys = set(super()._keys_with_missing_writes(events, since))
         self._missing = []
-        suspects = keys | _keys_with_different_results(events) if self._must_catch_up else set()
+        suspects = set[str]()
+        if self._compares_replicas:
+            different = _keys_with_different_results(events)
+            if self._seeks_lag or (different and len(self._leaders) > 1):
+                suspects = keys | different
         if self._allows_conflicts:
             keys.clear()  # the workload's rule assumes that the later of two writes wins
         if self._awaited is not None:
@@ -300,9 +307,9 @@ class VerifiedFinalReads(PatientFinalReads):
                 missing = find_missing_updates(self._events_of_keys(events, suspects), MODELS[self._workload.model]())
                 self._missing = [gap for gap in missing if gap.key in suspects and gap.read.replica in members]
         if self._allows_conflicts:
-            self._missing = without_conflicts(self._missing, self._history.recorded)
+            self._missing = without_conflicts(self._missing, self._history.recorded, self._have_clocks_differed)
         else:  # a stricter rule applies, and its proof is shorter
-            self._missing = [gap for gap in self._missing if gap.served is None]
+            self._missing = [gap for gap in self._missing if not gap.is_reversal]
         self._has_lagged = self._has_lagged or any(gap.holder for gap in self._missing)
         keys |= {update.key for update in self._missing}
         self._awaited = keys if self._awaited is None else keys.intersection(self._awaited)
@@ -330,8 +337,21 @@ class VerifiedFinalReads(PatientFinalReads):
         return None if self._missing else super()._settled_state()
 
     @cached_property
-    def _must_catch_up(self) -> bool:
-        """Whether a replica that lacks a write has to be awaited.
+    def _compares_replicas(self) -> bool:
+        isolation = self._spec.checks.options.get("isolation", {})
+        return self._workload.model in MODELS.paths and bool(isolation.get("durability", True))
+
+    @cached_property
+    def _leaders(self) -> list[str]:
+        """The replicas that lead after the healing, according to their roles or to the writes that they take."""
+        roles = self._clients.activity.roles
+        if self._cluster.leader_role is None and roles is not None:
+            return roles.leaders()
+        return leaders_among(self._cluster, self._clients.present_replicas)
+
+    @cached_property
+    def _seeks_lag(self) -> bool:
+        """Whether a replica that lacks a write has to be awaited, even if there is only one leader.
 
         Under linearizability, it is already a stale read. A search still waits, because lasting lag is worse.
         """
@@ -343,14 +363,21 @@ class VerifiedFinalReads(PatientFinalReads):
         expected = self._spec.expected_anomalies
         # The campaign of a finding waits like its search, since a former leader may roll its writes back only later.
         repeats_loss = self._spec.repeats_finding and not LOSSES.isdisjoint(expected)
-        seeks_lag = self._known is not None or REPLICA_BEHIND in expected or repeats_loss
-        return workload.model in MODELS.paths and isolation.get("durability", True) and (seeks_lag or not is_strict)
+        return not is_strict or self._known is not None or REPLICA_BEHIND in expected or repeats_loss
 
     @cached_property
     def _allows_conflicts(self) -> bool:
-        """Whether a write may lose against any other write of its key, as under `consistency: eventual`."""
+        """Whether a write may lose against a later or an earlier write of its key, as under `consistency: eventual`."""
         has_eventual_checker = self._workload.eventual_checker in self._spec.checks.checkers
-        return has_eventual_checker and self._must_catch_up and self._system.consistency in WEAK_MODELS
+        must_catch_up = self._compares_replicas and self._seeks_lag
+        return has_eventual_checker and must_catch_up and self._system.consistency in WEAK_MODELS
+
+    @cached_property
+    def _have_clocks_differed(self) -> bool:
+        simulation = self._spec.simulation
+        faults = find_injections(self._history.recorded())
+        has_clock_fault = any(recorded_fault_traits(fault.fault).skews_clocks for fault in faults)
+        return has_clock_fault or bool(simulation.clock_offset_seconds or simulation.clock_drift)
 
     @cached_property
     def _system(self) -> System:
@@ -384,7 +411,8 @@ class VerifiedFinalReads(PatientFinalReads):
         if doubt is None:
             # One finding cannot stand for all replicas if `accept` may cover it.
             find = earliest_findings if self._spec.accepts_findings else missing_update_findings
-            return condition_event(CAUGHT_UP, None, *find(confirmed, seconds, self._history.recorded()))
+            findings = find(confirmed, seconds, self._history.recorded(), self._leaders)
+            return condition_event(CAUGHT_UP, None, *findings)
         problem = f"{update.read.replica} lacked an acknowledged write to {update.key} after healing, but {doubt}"
         return condition_event(CAUGHT_UP, problem)
 

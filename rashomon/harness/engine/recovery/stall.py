@@ -12,7 +12,8 @@ from rashomon.harness.engine.run_part import ActiveRun
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import OperationKind
 
-_MIN_WAIT_SECONDS = 15.0
+MIN_WAIT_SECONDS = 15.0
+"""A system that may only be slow gets at least this long before it is called broken."""
 _MAX_WAIT_SECONDS = 180.0
 _WAIT_FACTOR = 4
 """While a system works off its backlog, the probe and the requests for its role keep adding to it."""
@@ -83,15 +84,22 @@ def _try_final_reads(run: ActiveRun) -> str | None:
     return f"the acknowledged data cannot be read: 0 of {tried} final reads succeeded" if tried else None
 
 
-def _doubt_about_stall(run: ActiveRun, half_time: int, pings: LinkPings) -> str | None:
-    """Return a reason why a stall may not be the fault of the system under test, or None if there is no such reason."""
+def doubt_about_cluster(run: ActiveRun) -> str | None:
+    """Return why the cluster is not back in its state without faults, or None."""
     if run.unhealed:
         return f"not everything was healed: {run.unhealed[0]}"
     if down := stopped_replicas(run):
         return f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} not running"
+    return None
+
+
+def _doubt_about_stall(run: ActiveRun, half_time: int, pings: LinkPings) -> str | None:
+    """Return a reason why a stall may not be the fault of the system under test, or None if there is no such reason."""
     replica_count = len(run.cluster.serving_replicas)
-    return pings.doubt() or doubt_about_clients(
-        run.spec, run.clients, run.environment.leaders, replica_count, half_time
+    return (
+        doubt_about_cluster(run)
+        or pings.doubt()
+        or doubt_about_clients(run.spec, run.clients, run.environment.leaders, replica_count, half_time)
     )
 
 
@@ -126,7 +134,7 @@ def _doubt_about_backlog(spec: RunSpec, clients: Clients) -> str | None:
     """Let a slow system work off the requests that its clients have given up. Return None if it still does not work then."""
     counts = clients.outcomes.counts()
     backlog_seconds = (counts["fail"] + counts["info"]) * clients.outcomes.service_seconds
-    wait_seconds = max(spec.recovery_seconds, _MIN_WAIT_SECONDS, min(_WAIT_FACTOR * backlog_seconds, _MAX_WAIT_SECONDS))
+    wait_seconds = max(spec.recovery_seconds, MIN_WAIT_SECONDS, min(_WAIT_FACTOR * backlog_seconds, _MAX_WAIT_SECONDS))
     if _MIN_WAIT_FACTOR * backlog_seconds > wait_seconds:
         evidence = f"may need {backlog_seconds:.0f} s more if"
     elif not clients.probe(wait_seconds):

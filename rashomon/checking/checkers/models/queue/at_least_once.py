@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from rashomon.checking.checkers.anomalies import Anomaly
 from rashomon.checking.checkers.checker import CheckerTraits, CheckOptions
@@ -13,7 +12,7 @@ from rashomon.checking.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
 from rashomon.checking.checkers.models.queue.drain import Drain
 from rashomon.checking.checkers.models.queue.single_pass import QueueChecker, describe_loss
 from rashomon.checking.checkers.models.shared.wording import format_finding, timeline
-from rashomon.checking.checkers.result import CheckResult, Omission
+from rashomon.checking.checkers.result import CheckResult, Irregularity, Omission
 from rashomon.checking.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.checking.checkers.single_pass import KeyHistory
 from rashomon.checking.history.events import Event
@@ -23,14 +22,6 @@ from rashomon.common.text import counted
 
 _MEASURED_GUARANTEES = {"dequeued twice": DELIVERED_ONCE, "out of order": ORDER_KEPT}
 _MANY_DUPLICATES = 10
-
-
-class Irregularity(NamedTuple):
-    """A duplicate or a change of order, with the period of its operations."""
-
-    guarantee: str
-    first_ns: int
-    last_ns: int
 
 
 class AtLeastOnce(QueueChecker):
@@ -50,13 +41,11 @@ class AtLeastOnce(QueueChecker):
 
     def __init__(self) -> None:
         super().__init__()
-        self.irregularities: list[Irregularity] = []
         self._doubts: list[str] = []
         self._final_reads = math.inf
         self._has_waited = False
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        self.irregularities = []
         self._doubts = []
         begin = final_reads_begin(history)
         self._final_reads = math.inf if begin is None else begin

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.checking.checkers.run.calls import ClientCall, read_calls
+from rashomon.checking.checkers.run.conditions import NOT_RECOVERED
 from rashomon.checking.checkers.run.downtime import describe_fault
 from rashomon.checking.checkers.run.requirements.assessment import (
     CLIENT_BUG,
@@ -28,7 +29,6 @@ from rashomon.checking.checkers.text.describe import seconds
 from rashomon.checking.history.events import Event
 
 REPLICAS_AWAITED = "replicas awaited"
-NOT_RECOVERED = "replica not recovered"
 
 
 def assess_recovery(run: ObservedRun) -> Assessment:
