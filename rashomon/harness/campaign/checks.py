@@ -24,6 +24,7 @@ from rashomon.checking.checkers.run.assertions import Assertions
 from rashomon.checking.checkers.run.client_errors import OVERLOAD, ClientErrors
 from rashomon.checking.checkers.run.conditions import (
     CALLS_WORKED,
+    NOT_RECOVERED,
     STAYED_INSIDE,
     UNREADABLE_KEY,
     Conditions,
@@ -35,6 +36,7 @@ from rashomon.checking.checkers.run.final_reads import final_reads_begin
 from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
 from rashomon.checking.checkers.run.liveness import NO_PROGRESS, Liveness
 from rashomon.checking.checkers.run.loss_effects import mark_effects_of_losses
+from rashomon.checking.checkers.run.malformed_results import despite_malformed_results
 from rashomon.checking.checkers.run.readings import under_both_readings
 from rashomon.checking.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.checking.checkers.run.unconfirmed_losses import without_unconfirmed_losses
@@ -170,7 +172,10 @@ def run_checkers(
     if (blocked := interference_result(history, STAYED_INSIDE)) is not None:
         return [blocked]
     chosen = [checker for checker in checkers if not isinstance(checker, Conditions)]
-    results = under_both_readings(history, chosen, partial(_check_reading, options=options, excuses=excuses))
+    check_reading = partial(_check_reading, options=options, excuses=excuses)
+    results = despite_malformed_results(
+        history, chosen, options.model, lambda checkers, events: under_both_readings(events, checkers, check_reading)
+    )
     has_violation = any(result.verdict == "violation" for result in results)
     if has_violation and (interrupted := interference_result(history, CALLS_WORKED)) is not None:
         return [interrupted]
@@ -248,7 +253,9 @@ def _without_client_errors(result: CheckResult, checker: Checker, client: CheckR
 
 def _client_bug_suspicion(finding: Finding, checker: Checker, client: CheckResult) -> str | None:
     """Return why a finding may be due to an error in the client's own code, or None."""
-    rests_on_silence = finding.anomaly in (NO_PROGRESS, UNREADABLE_KEY) or checker.traits.measures_performance
+    rests_on_silence = (
+        finding.anomaly in (NO_PROGRESS, NOT_RECOVERED, UNREADABLE_KEY) or checker.traits.measures_performance
+    )
     if OVERLOAD in client.statistics and rests_on_silence:
         return str(client.statistics[OVERLOAD])
     if finding.anomaly == NO_PROGRESS and "stall_doubt" in client.statistics:

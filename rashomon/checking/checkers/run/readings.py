@@ -21,6 +21,7 @@ from rashomon.checking.history.operations import grouped
 from rashomon.checking.history.response_forms import ResponseForm, as_flow_yaml, merge_forms
 from rashomon.common.text import counted, join_names
 
+_DEPENDS_ON_RESPONSE = "the verdict depends on a response that the description does not list"
 _MAX_QUOTED = 2
 _MAX_MERGED = 50
 _MEANINGS = {"acknowledged": "a success", "missing": "that the key does not exist", "mismatch": "a mismatch"}
@@ -40,7 +41,7 @@ def under_both_readings(
     verdict = worst(result.verdict for result in presumed)
     # The findings of `Conditions` were recorded under the first reading, in which other findings may hide them.
     violated = {Conditions.name, *(result.checker for result in presumed if result.verdict == "violation")}
-    cautious = check(unused, [_with_unknown_outcome(event, doubtful) for event in history])
+    cautious = check(unused, [_in_second_reading(event, doubtful) for event in history])
     if verdict == "valid" and all(result.verdict == "valid" for result in cautious):
         return presumed
     if verdict == "unknown":
@@ -52,7 +53,9 @@ def under_both_readings(
     unproved = [finding for finding in _findings(presumed) if guarantee_of(finding.anomaly) not in guarantees]
     question = CheckResult(Conditions.name, "unknown", _describe(doubtful, unproved), unmet=RESPONSES_UNDERSTOOD)
     proved_by_checker = {result.checker: result for result in proved}
-    results = [proved_by_checker.pop(result.checker, _without_violation(result)) for result in presumed]
+    results = [
+        proved_by_checker.pop(result.checker, without_violation(result, _DEPENDS_ON_RESPONSE)) for result in presumed
+    ]
     results += proved_by_checker.values()
     return results if proved and not unproved else [*results, question]
 
@@ -61,18 +64,26 @@ def _findings(results: Sequence[CheckResult]) -> Iterator[Finding]:
     return (finding for result in results if result.verdict == "violation" for finding in result.findings)
 
 
-def _without_violation(result: CheckResult) -> CheckResult:
+def without_violation(result: CheckResult, sentence: str) -> CheckResult:
+    """Return the result with the verdict `unknown` and this sentence, if it is a violation."""
     if result.verdict != "violation":
         return result
-    sentence = "the verdict depends on a response that the description does not list"
     return replace(result, verdict="unknown", sentence=sentence, findings=[], statistics={}, gone="", unmet=None)
 
 
-def _with_unknown_outcome(event: Event, doubtful: Sequence[Event]) -> Event:
-    """Return an event as the second reading has it."""
+def _in_second_reading(event: Event, doubtful: Sequence[Event]) -> Event:
     if response := event.get(NEW_RESPONSE):
         error = OperationError("RuntimeError", f"{unexpected_status(response['status'])}: {LISTED_REFUSAL}")
-        return {**_without(event, "result"), "type": "info", "error": str(error)}
+        return with_unknown_outcome(event, str(error))
+    return without_doubtful_proofs(event, doubtful)
+
+
+def with_unknown_outcome(completion: Event, error: str) -> Event:
+    return {**_without(completion, "result"), "type": "info", "error": error}
+
+
+def without_doubtful_proofs(event: Event, doubtful: Sequence[Event]) -> Event:
+    """Return any event unchanged, but that of a condition without the findings that depend on the doubtful completions."""
     if "of_key" not in event:
         return event
     proofs = [proof for proof in (event, *event.get("others", ())) if not _rests_on_any(proof, doubtful)]
