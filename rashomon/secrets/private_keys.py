@@ -8,7 +8,7 @@ from typing import BinaryIO
 from rashomon.secrets.text import HIDDEN
 
 _MAX_KEY_BYTES = 32 * 1024
-_KEY = re.compile(rb"(-----BEGIN [A-Z ]{0,40}PRIVATE KEY[A-Z ]{0,9}-----)(?=[^\n]{0,200}\n)((?:[^-]++|-(?!----))*+)")
+_KEY = re.compile(rb"(-----BEGIN [A-Z ]{0,40}PRIVATE KEY[A-Z ]{0,9}-----)(?=[^\n]{0,200}\n)(?s:(.*?))(?=-----|\Z)")
 """Matches the header of a key, and the text up to the next header or footer."""
 _FULL_LINE = re.compile(rb"(?<![A-Za-z\d+/])(?=[A-Za-z\d+/=]{64})(?=(?:[a-z\d+/]*+[A-Z]){8})[A-Za-z\d+/=]++")
 _BASE64 = re.compile(rb"[A-Za-z\d+/]{2,}=*")
