@@ -18,7 +18,7 @@ MIN_SECRET_LENGTH = 6
 _MIN_WORD_LENGTH = 3
 """A shorter secret is hidden only in its place."""
 PASSWORD_MARKERS = (
-    "pass", "pw", "auth", "secret", "token", "identified", "user(?:list| add)", r":[^\s:@]*@", r">\S", r":\*:",
+    "pass", "pw", "auth", "secret", "token", "identified", "user(?:list| add)", r":[^\s:@]*@", r">(?=\S)", r":\*:",
     r"-[apuw](?<=\s..)", "loginmodule", "admins/", "sqlplus",
 )  # fmt: skip
 _MAY_MARK_PASSWORD = re.compile("|".join(PASSWORD_MARKERS), re.IGNORECASE)

@@ -56,7 +56,7 @@ MARKERS = [
         rb"""pass(?:word(?: for |[ (]+e?[\\'"$]|>)|wd>)""",
         rb"secret>",
         rb"token>",
-        rb"hook(?:s\.|(?<=webhook))",
+        rb"https://(?:hooks\.|[\w./\x80-\xff-]{0,800}webhook)",
         rb"bearer (?:(?<=[\x80-\xff]bearer )| *+[!-~]{0,4096}+[\x80-\xff!-~])",
         rb"begin [a-z ]{0,40}private key[a-z ]*+-----[^\S\n]*+\S",
         rb"_variables: \{",
@@ -114,5 +114,6 @@ def unless_name(word: bytes) -> re.Pattern[bytes]:
 def after_marker(word: bytes, marker: re.Pattern[bytes]) -> re.Pattern[bytes]:
     """Return a pattern for a password such as `postgres` that closely follows one of the `SCRIPT_MARKERS`."""
     return re.compile(
-        rb"""%b[\w-]{0,20}+[ ="']{0,4}+(?:[\w.-]{1,40}+[ :/]["']?)??%b\b""" % (marker.pattern, re.escape(word.lower()))
+        rb"""%b(?:[\w-]{0,20}+[ =,"']{0,4}+)??(?:[\w.-]{1,40}+[ :/]["']?)??%b\b"""
+        % (marker.pattern, re.escape(word.lower()))
     )

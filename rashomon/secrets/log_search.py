@@ -31,6 +31,8 @@ _SAMPLE_BYTES = 2048
 _MIN_SAMPLED_BLOCK_BYTES = 64 * 1024
 _MAX_LEAD_INS = 6
 _MAX_LEAD_IN_BYTES = 60
+_SAMPLED_NAMES = 32
+_MAX_HARMLESS_SETTINGS = 12
 _MAX_REMEMBERED = 2**14
 
 _Span = tuple[int, int]
@@ -71,6 +73,7 @@ class LogSearch:
         digits = bytes(set(b"0123456789").difference(b"".join(self._ordinary)))
         self._same_digits = bytes.maketrans(digits, digits[-1:] * len(digits))
         self._pattern_by_lead_in: dict[bytes, _Pattern] = {}
+        self._mask_by_harmless_setting: dict[bytes, bytes] = {}
         self._is_secret_name = lru_cache(_MAX_REMEMBERED)(self._decide_name)
         self._secret_span = lru_cache(_MAX_REMEMBERED)(self._decide_setting)
         self._is_harmless = lru_cache(_MAX_REMEMBERED)(lambda shape: self._parse(shape) == shape)
@@ -89,7 +92,7 @@ class LogSearch:
                 parts += block[copied:start], replacement
                 copied = end
         parts.append(block[copied:])
-        return _without_line_ends(b"".join(parts), found.skipped)
+        return self._without_line_ends(b"".join(parts), found.skipped)
 
     def _without_frequent_secrets(self, block: bytes) -> bytes:
         """Hide the values after each name that repeatedly precedes a secret in the first lines of a large block."""
@@ -112,7 +115,9 @@ class LogSearch:
 
     def _matches(self, searched: Sequence[_Pattern], text: bytes, cost: int) -> list[re.Match[bytes]] | None:
         """Return the matches of all patterns, or None if the budget does not cover the `cost` of each."""
-        matches = chain.from_iterable(pattern.finditer(text) for pattern in searched)
+        return self._affordable(chain.from_iterable(pattern.finditer(text) for pattern in searched), cost)
+
+    def _affordable(self, matches: Iterable[re.Match[bytes]], cost: int) -> list[re.Match[bytes]] | None:
         affordable = list(islice(matches, self._budget.remaining // cost + 1))
         return affordable if self._budget.spend(len(affordable) * cost) else None
 
@@ -161,15 +166,66 @@ class LogSearch:
                 found.spans.append(login.span("password"))
             else:
                 found.unclear.append(login.start() + 1)
-        self._add_named_secrets(
-            block, lowered, list(matches([end for end in patterns.NAME_ENDS if end in possible])), found
-        )
+        ends = self._name_ends(block, lowered, [end for end in patterns.NAME_ENDS if end in possible], found)
+        self._add_named_secrets(block, lowered, ends, found)
         found.unclear += (
             marker.start() for marker in matches([marker for marker in patterns.MARKERS if marker in possible])
         )
         self._add_bearer_tokens(block, found)
         self._add_scripts(block, lowered, found)
         return found
+
+    def _name_ends(
+        self, block: bytes, lowered: bytes, searched: Sequence[_Pattern], found: _Found
+    ) -> list[re.Match[bytes]]:
+        """Return the matches of some `NAME_ENDS`. A frequent setting such as `cache_key=k1` uses none of the budget."""
+        masked = self._masked(block) if searched and self._mask_by_harmless_setting else lowered
+        ends: list[re.Match[bytes]] = []
+        for pattern in searched:
+            matches = pattern.finditer(masked)
+            while len(first := list(islice(matches, _SAMPLED_NAMES))) == _SAMPLED_NAMES and self._learn_harmless(
+                block, first
+            ):
+                masked = self._masked(block)
+                matches = pattern.finditer(masked)
+            affordable = self._affordable(chain(first, matches), MATCH)
+            if affordable is None:
+                found.skipped.append(pattern)
+            ends += affordable or ()
+        return ends
+
+    def _learn_harmless(self, block: bytes, ends: Iterable[re.Match[bytes]]) -> bool:
+        """Remember the shapes of the settings without a secret that occur repeatedly. Returns whether there are new ones."""
+        masks = self._mask_by_harmless_setting
+        if not (room := _MAX_HARMLESS_SETTINGS - len(masks)) or not self._budget.spend(_SAMPLED_NAMES * MATCH):
+            return False
+        counts = Counter(filter(None, (self._harmless_setting(block, end) for end in ends)))
+        new = {shape: mask for (shape, mask), count in counts.most_common(room) if count > 1 and shape not in masks}
+        masks.update(new)
+        return bool(new)
+
+    def _harmless_setting(self, block: bytes, name_end: re.Match[bytes]) -> tuple[bytes, bytes] | None:
+        """Return the shape of the text that shows a setting to have no secret, and the same with its name blanked."""
+        earliest = max(0, name_end.start() - _MAX_LEAD_IN_BYTES)
+        before = earliest + block[earliest : name_end.start()].translate(patterns.ONLY_NAMES).rfind(b" ")
+        if before < earliest:
+            return None
+        name = self._shape(block[before + 1 : name_end.end()])
+        shape = self._shape(block[before : name_end.end(1)])
+        if self._is_secret_name(name):
+            if not (value := patterns.SIMPLE_VALUE.match(name_end.string, name_end.end(1))):
+                return None
+            shape = self._shape(block[before : value.end() + 1])
+            if self._secret_span(shape):
+                return None
+        return shape, shape[:1] + b"x" * len(name) + shape[1 + len(name) :]
+
+    def _masked(self, block: bytes) -> bytes:
+        """Return the searched form of a block, without the names of its frequent harmless settings."""
+        block = self._shape(block)
+        for setting, mask in self._mask_by_harmless_setting.items():
+            block = block.replace(setting, mask)
+        return patterns.searched_form(block)
 
     def _add_named_secrets(self, block: bytes, lowered: bytes, ends: list[re.Match[bytes]], found: _Found) -> None:
         names = block.translate(patterns.ONLY_NAMES) if ends else b""
@@ -257,6 +313,18 @@ class LogSearch:
         is_script = any(word in line for word in self._ordinary)
         return self._redact_line(line) if self._budget.spend(cost_of_parsing(len(line), is_script=is_script)) else None
 
+    def _without_line_ends(self, block: bytes, skipped: Sequence[_Pattern]) -> bytes:
+        """Hide each line from the first match of a pattern on."""
+        if not skipped:
+            return block
+        has_only_names = self._mask_by_harmless_setting and all(pattern in patterns.NAME_ENDS for pattern in skipped)
+        remaining = self._masked(block) if has_only_names else patterns.searched_form(block)
+        for pattern in dict.fromkeys(skipped):
+            remaining = re.sub(pattern.pattern + b".*", b"", remaining)
+        lengths = map(len, remaining.split(b"\n"))
+        lines = zip(block.split(b"\n"), lengths, strict=True)
+        return b"\n".join([line if len(line) == length else line[:length] + _HIDDEN for line, length in lines])
+
 
 class _TokenIndex:
     """Finds thousands of long tokens, by looking up short pieces of those words of a block that could contain one."""
@@ -279,18 +347,6 @@ class _TokenIndex:
                 for offset, token in self._tokens_by_piece.get(block[position : position + _PIECE_BYTES], ()):
                     if block.startswith(token, position - offset):
                         yield position - offset, position - offset + len(token)
-
-
-def _without_line_ends(block: bytes, skipped: Sequence[_Pattern]) -> bytes:
-    """Hide each line from the first match of a pattern on."""
-    if not skipped:
-        return block
-    remaining = patterns.searched_form(block)
-    for pattern in dict.fromkeys(skipped):
-        remaining = re.sub(pattern.pattern + b".*", b"", remaining)
-    lengths = map(len, remaining.split(b"\n"))
-    lines = zip(block.split(b"\n"), lengths, strict=True)
-    return b"\n".join([line if len(line) == length else line[:length] + _HIDDEN for line, length in lines])
 
 
 def _encoded(texts: Iterable[str]) -> list[bytes]:

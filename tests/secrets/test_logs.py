@@ -8,7 +8,7 @@ import secrets
 import pytest
 
 from rashomon.harness.clusters.hosts.docker.engine import save_log
-from rashomon.secrets import log_budget
+from rashomon.secrets import log_budget, log_search
 from rashomon.secrets import redact as module
 from rashomon.secrets.redact import copy_redacted, learn_issued, learn_secrets, redact
 from tests.secrets.test_scripts import ORDINARY_SCRIPTS, SCRIPTS
@@ -158,6 +158,7 @@ def test_a_copy_hides_what_the_redaction_of_each_line_hides(tmp_path, monkeypatc
     chance = random.Random(seed)
     monkeypatch.setattr(module, "_BLOCK_BYTES", chance.choice([1, 100, 5000]))
     monkeypatch.setattr(log_budget, "_INITIAL", 10**12)
+    monkeypatch.setattr(log_search, "_SAMPLED_NAMES", chance.choice([2, 4]))
     learn_secrets(stated)
     learn_issued(issued)
     text = "\n".join(line for _ in range(count // 2) for line in [random_line(chance)] * chance.choice([2, 2, 9]))
@@ -291,3 +292,43 @@ def test_a_large_log_with_a_secret_in_every_line_loses_nothing_else(tmp_path, li
     chance = random.Random(3)
     lines = [line.format(f"a{chance.randbytes(12).hex()}") for _ in range(4000)]
     assert set(copy_of("\n".join(lines), tmp_path).split("\n")) == {line.format("***")}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "line",
+    [
+        "apply partition_key=k{0} cache_key={0} result=lost",
+        '{{"start_key":"k{0}","result":"lost"}}',
+        "check {0} passed=3 bypass_cache=true result=lost",
+        "request {0} auth=none tokens={1} result=lost",
+        "webhook {0} result=lost",
+    ],
+)
+def test_a_large_log_whose_names_only_resemble_secrets_stays_the_same(tmp_path, line):
+    chance = random.Random(3)
+    lines = [f"loading file {number}" for number in range(200)]
+    lines += [line.format(chance.randbytes(6).hex(), chance.randrange(200)) for _ in range(6000)]
+    secret = " auth=nonesuch7 my_cache_key_secret=walrus7 api_key=walrus7 tokens=5walrus7"
+    hidden = " auth=*** my_cache_key_secret=*** api_key=*** tokens=***"
+    assert copy_of("\n".join([*lines, secret]), tmp_path).split("\n") == [*lines, hidden]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "line",
+    [
+        "mysql -uroot -ppostgres",
+        "ACL SETUSER ann on >postgres ~*",
+        "db:5432:*:ann:postgres",
+        "['serve', '--password', 'postgres']",
+    ],
+    ids=["attached", "ACL", "file of logins", "list"],
+)
+def test_an_ordinary_word_is_hidden_in_its_place_in_a_large_log(tmp_path, line):
+    learn_secrets(["postgres"])
+    chance = random.Random(3)
+    lines = [f"connection authorized: database=postgres client={chance.randbytes(6).hex()}" for _ in range(3000)]
+    *copy, last = copy_of("\n".join([*lines, line]), tmp_path).split("\n")
+    assert copy == lines
+    assert "postgres" not in last
