@@ -50,7 +50,7 @@ _LONG_OPTION = re.compile(r"-(?:p[aeiouylr][a-z-]*|[aw][a-z-]+(?::.*)?|[A-Za-z][
 _MIN_UNUSUAL_LENGTH = 7
 
 _ARGUMENT = rf"""(?:{QUOTED}|(?![-<>])([^\s"';|&)]+))"""
-_END = r"""(?=[ \t]*(?:$|[;|&)"'#]|\d?>|\\n))"""
+_END = r"""(?=[ \t\r]*(?:$|[;|&)"'#]|\d?>|\\n))"""
 _SETTING = re.compile(
     rf"""(?:^[ \t]*|["']|\\n|(?i:\bset) )(?P<name>[A-Za-z][\w.-]*)[ \t]+(?={_ARGUMENT}{_END})""", re.M
 )

@@ -68,6 +68,12 @@ def secret_name_in(path: KeyPath) -> str:
     return ""
 
 
+def name_of_option(word: str, following: str) -> str:
+    """Return the name of an option such as `--password` if the following argument is its secret, or an empty string."""
+    has_value = re.fullmatch(r"--[\w.-]+", word) and not following.startswith("-")
+    return word[2:] if has_value and is_secret_name(word[2:]) else ""
+
+
 def holds_accounts(heading: str) -> bool:
     """Return whether the settings below a heading may be names with their passwords."""
     return heading == "secrets" or (_ACCOUNTS.search(words_of(heading)) is not None and not is_about_a_secret(heading))

@@ -47,7 +47,7 @@ _MAX_FILES = 200
 _MAX_READ_BYTES = 256 * 1024
 _PATH = re.compile(r"[\w.~/-]+")
 _HERE = re.compile(r"\$\{?(HERE|PWD)\}?/")
-_COMMENT = re.compile(r"(?<=#) .*")
+_COMMENT = re.compile(r"(?<=#)(?: |(?<!\S#)\w).*")
 _SCRIPT = re.compile(r"(\.(sh|bash|sql|env|txt|acl))?")
 _SHELL = re.compile(r"#!.*\b(ba|da|z)?sh\b")
 _KEY_FILE = re.compile(r"pass|pw|secret|token|key(file)?$|cookie|userlist", re.IGNORECASE)
@@ -286,6 +286,7 @@ def _learn_file(path: Path, content: str) -> None:
         others = (place for place in places_in_text(content) if (place.start, place.end) not in parsed)
         _learn((place for place in others if _is_constant(place, content)), content)
     else:
+        content = re.sub("^\ufeff", "\n", content)
         # Otherwise the password in `[passwords] db = VALUE` would count as the name of a database.
         learn_script(
             hide_settings(content, (setting for setting, _ in named if not is_secret_name(str(setting.path[-1]))))

@@ -13,12 +13,12 @@ import tomllib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from itertools import count
+from itertools import count, pairwise
 from typing import Any, NamedTuple
 
 import yaml
 
-from rashomon.secrets.key_paths import KeyPath, holds_accounts
+from rashomon.secrets.key_paths import KeyPath, holds_accounts, name_of_option
 from rashomon.secrets.names import is_secret_name
 from rashomon.secrets.text import HIDDEN, replaced
 
@@ -102,6 +102,8 @@ def read_settings(text: str, suffix: str) -> tuple[Setting, ...]:
             settings = []
     if suffix not in PARSED_SUFFIXES:
         _reject_open_secrets(text, settings)
+    if suffix == ".toml":  # the commands of YAML and JSON are read as scripts
+        settings = list(_with_names_of_options(settings))
     return tuple(_with_names_of_pairs(settings))
 
 
@@ -115,12 +117,29 @@ def _reject_open_secrets(text: str, settings: list[Setting]) -> None:
             raise UnreadableSettings
 
 
+def _with_names_of_options(settings: list[Setting]) -> Iterator[Setting]:
+    """Treat `["--password", VALUE]` like `{password: VALUE}`."""
+    yield from settings[:1]
+    for option, setting in pairwise(settings):
+        is_argument = isinstance(setting.path[-1], int) and option.path[:-1] == setting.path[:-1]
+        name = is_argument and name_of_option(option.value, setting.value)
+        yield setting._replace(path=(*setting.path, name)) if name else setting
+
+
 def _with_names_of_pairs(settings: list[Setting]) -> Iterator[Setting]:
-    """Treat `{name: DB_PASSWORD, value: VALUE}` like `{DB_PASSWORD: VALUE}`."""
-    name_by_parent = {setting.path[:-1]: setting.value for setting in settings if setting.path[-1:] == ("name",)}
+    """Treat `{name: DB_PASSWORD, value: VALUE}` like `{DB_PASSWORD: VALUE}`. After `key`, a name needs capitals."""
+    name_by_parent = {
+        setting.path[:-1]: setting.value
+        for setting in settings
+        if _last_key(setting) == "name" or (_last_key(setting) == "key" and setting.value.isupper())
+    }
     for setting in settings:
-        name = name_by_parent.get(setting.path[:-1]) if setting.path[-1:] == ("value",) else None
+        name = name_by_parent.get(setting.path[:-1]) if _last_key(setting) == "value" else None
         yield setting._replace(path=(*setting.path[:-1], name, "value")) if name else setting
+
+
+def _last_key(setting: Setting) -> str:
+    return str(setting.path[-1]).lower() if setting.path else ""
 
 
 def _yaml_settings(text: str) -> Iterator[Setting]:

@@ -7,17 +7,20 @@ import re
 import warnings
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import pairwise
 
-from rashomon.secrets.key_paths import KeyPath
+from rashomon.secrets.key_paths import KeyPath, name_of_option
 from rashomon.secrets.names import is_password_name, is_secret_name
 from rashomon.secrets.settings import Setting, parsing, setting_within
+from rashomon.secrets.text import named_places
 
 _LOOKUP = re.compile(r"(?i)get|env|default|config|option|argument|header|^(set|pop|fetch)$")
 """Matches a function whose first argument is a name, and whose second is its value or its default."""
-_DECODER = re.compile(r"fromhex|unhexlify|b\d\ddecode|^(str|bytes|Field)$")
+_DECODER = re.compile(r"fromhex|unhexlify|b\d\ddecode|^(str|bytes|[Ff]ield)$")
 _TAKES_PASSWORD = re.compile(r"[a-z]Auth$|^Secret|^(set|check|hash|generate)_password")
 _LOGINS = ("login", "auth", "authenticate")
 """The functions that take a password after a user."""
+_CONNECTION_STRING = re.compile(r"(?i)\b(host|server|dbname|database|user|uid)=")
 _IDENTIFIER = re.compile(r"[\w.-]+")
 _STRING = re.compile(r""""((?:\\.|[^"\\\n])*)"|'((?:\\.|[^'\\\n])*)'|`([^`$]*)`""")
 _NAME = (
@@ -57,8 +60,8 @@ def _other_constants(source: str) -> Iterator[Setting]:
 
 
 def _may_be_compared_secret(name: str, value: str) -> bool:
-    """Return False for a comparison such as `token == "comma"`, which a parser has."""
-    return is_password_name(name) or not value.isalpha()
+    """Return False for a comparison such as `token == "comma"` or `token == "NOT_FOUND"`, which a parser has."""
+    return is_password_name(name) or not (value.isalpha() or re.fullmatch("[A-Z_]+", value))
 
 
 def _python_constants(source: str) -> Iterator[Setting]:
@@ -74,11 +77,22 @@ def _python_constants(source: str) -> Iterator[Setting]:
         return start + len(source[start : start + column].encode()[:column].decode("utf-8", "ignore"))
 
     for node in ast.walk(tree):
+        if isinstance(node, ast.Constant) and _CONNECTION_STRING.search(_text_of(node)):
+            start, end = position(node.lineno, node.col_offset), position(node.end_lineno, node.end_col_offset)
+            yield from _passwords_of_connection(source[start:end], start)
         for name, value in _named_values(node):
             for path, string in _strings(value, name):
                 start = position(string.lineno, string.col_offset)
                 end = position(string.end_lineno, string.end_col_offset)
                 yield setting_within(source, start, end, path, _text_of(string))
+
+
+def _passwords_of_connection(literal: str, offset: int) -> Iterator[Setting]:
+    """Yield the passwords in a literal such as `"host=db password=VALUE"`, which begins at an offset of its file."""
+    for place in named_places(literal, is_prose=False):
+        if is_password_name(place.name) and literal.endswith("=", 0, place.start):
+            value = re.split(r";\w[\w ]*=", place.value)[0]
+            yield Setting((place.name,), value, offset + place.start, offset + place.start + len(value))
 
 
 def _named_values(node: ast.AST) -> _NamedNodes:
@@ -102,8 +116,16 @@ def _named_values(node: ast.AST) -> _NamedNodes:
             for named, value in (left, right), (right, left):
                 if _may_be_compared_secret(_name_of(named), _text_of(value)):
                     yield (_name_of(named),), value
+        case ast.List(items):
+            yield from _values_of_options(items)
         case ast.Call():
             yield from _named_arguments(node)
+
+
+def _values_of_options(arguments: list[ast.expr]) -> _NamedNodes:
+    for option, value in pairwise(arguments):
+        if name := name_of_option(_text_of(option), _text_of(value)):
+            yield (name,), value
 
 
 def _assigned(target: ast.expr, value: ast.expr) -> _NamedNodes:
