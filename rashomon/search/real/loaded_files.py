@@ -40,7 +40,7 @@ from rashomon.search.real.programs import digest_program, files_in, is_skipped, 
 from rashomon.search.real.state import LoadedFiles
 from rashomon.search.real.subject import Subject
 from rashomon.search.saved_searches import digest_file
-from rashomon.secrets.set_up import CONFIGURATION
+from rashomon.secrets.settings import CONFIGURATION
 
 OBSERVED_SECONDS = 2
 _RECOVERY_SECONDS = 2
