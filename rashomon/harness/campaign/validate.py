@@ -99,6 +99,9 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
     _check_clients(case, "clients", "mode")
     _check_parts(case, system)
     _check_places(case)
+    # Nothing says which shard has a key, so the outage of one shard would excuse the losses of all.
+    if len({frozenset(entry.named_holders) for entry in case.accept if entry.in_memory}) > 1:
+        _reject("`in_memory` is given for different replicas: keep one entry that lists all with data", "accept")
     if SPARE in case.parts and not system.changes_members:
         sentence = (
             f"{short_name(case.system.name)} has no membership changes, so a spare replica would never join: remove"

@@ -8,6 +8,7 @@ import yaml
 from rashomon.checking.checkers.run.conditions import Circumstances, decide
 from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.checking.history.faults import find_injections
+from rashomon.common.errors import BadInput
 from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
@@ -59,6 +60,7 @@ def test_a_write_may_be_lost_with_its_last_copy(faults):
     "faults",
     [
         pytest.param([], id="no fault"),
+        pytest.param([fault(1, "kill", 9, 10, ALL, evidence={"effective": False})], id="the kill has no effect"),
         pytest.param([kill(9)], id="the writer is killed"),
         pytest.param([kill(9, ("n1", "n2"))], id="a majority is killed"),
         pytest.param([fault(1, "pause", 9, 10, ALL)], id="all are paused"),
@@ -95,6 +97,13 @@ def test_routers_and_coordinators_have_no_copies(tmp_path):
     (tmp_path / "plan.yaml").write_text("systems: store.yaml")
     (case,) = load_campaign(tmp_path / "plan.yaml")
     assert [entry.in_memory for entry in case.accept] == [["n2", "n3"]]
+
+
+def test_one_shard_cannot_excuse_the_losses_of_another(tmp_path):
+    accept = [{**IN_MEMORY, "in_memory": [replica]} for replica in ALL]
+    (tmp_path / "plan.yaml").write_text(yaml.safe_dump({"systems": "raft", "replicas": 3, "accept": accept}))
+    with pytest.raises(BadInput, match="keep one entry"):
+        load_campaign(tmp_path / "plan.yaml")
 
 
 def test_a_loss_of_everything_is_offered_an_entry_without_a_time():

@@ -28,7 +28,7 @@ _CATCH_UP_NS = 1_000_000_000
 def find_lost_copies(run: RunEvidence, named_holders: Sequence[str]) -> Iterator[Disruption]:
     """`named_holders` are the replicas or services that have the data. If it is empty, all replicas do."""
     servers = frozenset(named_holders or run.replicas)
-    faults = [fault for fault in run.faults if fault.proof != "failed"]
+    faults = [fault for fault in run.faults if fault.may_have_had_effect]
     times = {time for fault in faults for time in (fault.begun_at, _back_ns(fault), _caught_up_ns(fault))}
     periods = [_Period(faults, servers, *bounds) for bounds in pairwise(sorted({-math.inf, *times, math.inf}))]
     writes_by_holders: dict[frozenset[str], list[tuple[str, _Period]]] = defaultdict(list)
