@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+import math
 import re
 import sys
 import threading
 from collections.abc import Mapping, Sequence
+from functools import partial
 from os import PathLike, fspath
 from pathlib import Path
 from typing import Any, Literal, get_args
@@ -14,11 +16,18 @@ from typing import Any, Literal, get_args
 from pydantic import ValidationError
 
 from rashomon.api.machine import require_abilities, using_machine
+from rashomon.checking.history.operations import grouped
 from rashomon.checking.history.values import json_value
 from rashomon.common.errors import EXIT_BAD_INPUT, BadInput, MissingAbility, RashomonError, RunFailed
 from rashomon.common.yaml_document import DocumentError, explain
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
-from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign, reject_ignored_overrides
+from rashomon.harness.campaign.load import (
+    Overrides,
+    is_regression_test,
+    load_campaign,
+    parse_campaign,
+    reject_ignored_overrides,
+)
 from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign, is_campaign_file
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
@@ -30,6 +39,7 @@ from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
+from rashomon.harness.runs.regressions import plan_repeats, run_in_turns
 from rashomon.harness.runs.run import public_errors
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
@@ -71,20 +81,20 @@ def run(
     overrides = make_overrides(seed, cluster, duration_seconds, replicas)
     cases, file = load_cases(campaign, Path(), overrides, only, Path(results))
     reject_ignored_overrides(overrides, cases)
-    return run_cases(cases, file, Path(results))
+    return run_cases(cases, file, Path(results), seed is not None)
 
 
 class CampaignCase:
     """One case of a campaign. The pytest fixture `rashomon_case` has this type.
 
     The seeds of a case with `until_violation` form a single `CampaignCase`, because only one of them has to find the
-    violation.
+    violation. So do those of a saved finding that expects `valid`.
     """
 
     name: str
     """The name of the case, such as `raft, register, kill, seed 1`."""
     seeds: tuple[int, ...]
-    """The seed of the case, or with `until_violation` the seeds to try."""
+    """The seed of the case, or the seeds to try."""
 
     def __init__(self, specs: Sequence[RunSpec], file: Path, results: Path) -> None:
         self.name = specs[0].case if len(specs) == 1 else without_seed(specs[0].case)
@@ -92,20 +102,30 @@ class CampaignCase:
         self._specs = specs
         self._file = file
         self._results = results
+        self._has_given_seed = False
 
     def run(self) -> CampaignResults:
         """Run the case, and return its results. This raises the same exceptions as `rashomon.run`."""
         __tracebackhide__ = True  # for pytest
-        return run_cases(self._specs, self._file, self._results)
+        return run_cases(self._specs, self._file, self._results, self._has_given_seed)
 
     def __repr__(self) -> str:
         return f"<CampaignCase {self.name}>"
 
 
-def split_cases(specs: Sequence[RunSpec], file: Path, results: Path) -> list[CampaignCase]:
+def split_cases(
+    specs: Sequence[RunSpec], file: Path, results: Path, has_given_seed: bool = False
+) -> list[CampaignCase]:
     """Split a campaign into the parts that can run independently."""
-    searches = [(spec, seeds_of_search(spec, specs)) for spec in specs]
-    return [CampaignCase(seeds, file, results) for spec, seeds in searches if spec is seeds[0]]
+    if is_regression_test(file):
+        parts = list(grouped(specs, lambda spec: without_seed(spec.case)).values())
+    else:
+        searches = [(spec, seeds_of_search(spec, specs)) for spec in specs]
+        parts = [seeds for spec, seeds in searches if spec is seeds[0]]
+    cases = [CampaignCase(seeds, file, results) for seeds in parts]
+    for case in cases:
+        case._has_given_seed = has_given_seed
+    return cases
 
 
 def make_overrides(
@@ -203,7 +223,7 @@ def _plain(value: Any) -> Any:
         raise BadInput(f"the campaign cannot contain {_quote(value)}: {advice}") from None
 
 
-def run_cases(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignResults:
+def run_cases(cases: Sequence[RunSpec], file: Path, results: Path, has_given_seed: bool) -> CampaignResults:
     """Check the machine and the clients, and then run the cases, in the runner container if they need it."""
     __tracebackhide__ = True  # for pytest
     with public_errors():
@@ -211,8 +231,8 @@ def run_cases(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignRe
         if runner := runner_for_systems(names, [file.parent, results], _show_runner_notice):
             from rashomon.harness.runner.calls import call
 
-            return call(runner, _run_in_runner, cases, file, results)
-    return _run_here(cases, file, results)
+            return call(runner, _run_in_runner, cases, file, results, has_given_seed)
+    return _run_here(cases, file, results, has_given_seed)
 
 
 def _show_runner_notice(notice: str) -> None:
@@ -221,21 +241,27 @@ def _show_runner_notice(notice: str) -> None:
         print(f"rashomon: {notice}", file=sys.stderr, flush=True)
 
 
-def _run_in_runner(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignResults:
+def _run_in_runner(cases: Sequence[RunSpec], file: Path, results: Path, has_given_seed: bool) -> CampaignResults:
     try:
         with importable(file.parent):
             for case in cases:
                 check_case(case)  # a Mac cannot know which faults the engine's kernel supports
     except ValidationError as error:
         raise MissingAbility(str(explain(error, RunSpec)[0])) from None
-    return _run_here(cases, file, results)
+    return _run_here(cases, file, results, has_given_seed)
 
 
-def _run_here(cases: Sequence[RunSpec], file: Path, results: Path) -> CampaignResults:
+def _run_here(cases: Sequence[RunSpec], file: Path, results: Path, has_given_seed: bool) -> CampaignResults:
     interrupt = threading.Event()
     with public_errors(), importable(file.parent), entries_of(file), only_to_files():
         results = results.absolute()
+        schedule = None
+        if is_regression_test(file):
+            repeated_by_name = {repeated.case.case: repeated for repeated in plan_repeats(file, cases, has_given_seed)}
+            cases = [repeated.case for repeated in repeated_by_name.values()]
+            schedule = partial(run_in_turns, repeated_by_name, math.inf)
         runner = _StoppingRunner(cases, results, interrupt)
+        runner.schedule = schedule
         with starting(cases, results):
             require_abilities(cases)
             checked = check_clients(cases, results)

@@ -58,7 +58,8 @@ def _load(metafunc: pytest.Metafunc, mark: pytest.Mark, results: Path) -> list[C
         options["seed"] = seed
     only = options.pop("only", None)
     base = base_directory(campaigns[0], metafunc.definition.path, metafunc.config)
-    return split_cases(*load_cases(campaigns[0], base, make_overrides(**options), only, results), results)
+    overrides = make_overrides(**options)
+    return split_cases(*load_cases(campaigns[0], base, overrides, only, results), results, overrides.seed is not None)
 
 
 def base_directory(given: Campaign, test_file: Path, config: pytest.Config) -> Path:

@@ -16,7 +16,7 @@ from pathlib import Path
 from rashomon.checking.checkers.guarantees import guarantee_of
 from rashomon.checking.checkers.result import Verdict
 from rashomon.checking.history.operations import grouped
-from rashomon.common.errors import BadInput
+from rashomon.common.errors import BadInput, RashomonError
 from rashomon.common.text import counted
 from rashomon.common.yaml_document import read_document
 from rashomon.harness.campaign.case_names import without_seed
@@ -123,16 +123,25 @@ def load_repeated(
     A case keeps its expected anomalies, because they also decide what its run waits for. `repeats` replaces the number of
     conclusive repeats of each finding. Without it, a seed in `overrides` means a single run.
     """
-    repeated_by_name = {
-        repeated.case.case: repeated for file in files for repeated in _load_file(file, overrides, expect, repeats)
-    }
+    repeated_by_name = {}
+    for file in files:
+        for repeated in plan_repeats(file, load_campaign(file, overrides), overrides.seed is not None, expect, repeats):
+            name = f"{file}: {repeated.case.case}"
+            repeated.case = repeated.case.model_copy(update={"campaign": REGRESSIONS, "case": name})
+            repeated_by_name[name] = repeated
     if repeats and not any(repeated.repeats for repeated in repeated_by_name.values()):
         raise BadInput("--repeats has no effect, because no campaign is a finding: list more `seeds` instead")
     return repeated_by_name
 
 
-def _load_file(file: Path, overrides: Overrides, expect: Verdict | None, repeats: int | None) -> Iterator[RepeatedCase]:
-    cases = load_campaign(file, overrides)
+def plan_repeats(
+    file: Path,
+    cases: Sequence[RunSpec],
+    has_given_seed: bool,
+    expect: Verdict | None = None,
+    repeats: int | None = None,
+) -> Iterator[RepeatedCase]:
+    """Yield the cases of a campaign file with the repeats that they need. The seeds of a finding become one case."""
     data = read_document(file).data
     recurrence = stored_recurrence(data)
     own_kinds = {kind for symptom in data.get("symptoms", ()) for kind in symptom.get("faults", ())}
@@ -142,18 +151,18 @@ def _load_file(file: Path, overrides: Overrides, expect: Verdict | None, repeats
         return bool(recurrence or (expect and case.expect == "violation"))
 
     def name_of(case: RunSpec) -> str:
-        return f"{file}: {without_seed(case.case) if is_finding(case) or case.until_violation else case.case}"
+        return without_seed(case.case) if is_finding(case) or case.until_violation else case.case
 
     for name, (case, *others) in grouped(cases, name_of).items():
         seeds = [case.seed, *(other.seed for other in others)]
         if not is_finding(case):
             needed, attempts = 0, len(seeds)
-        elif overrides.seed is not None and repeats is None:
+        elif has_given_seed and repeats is None:
             needed, attempts = 1, 1
         else:
             needed = repeats or max((recurrence or Recurrence()).needed_repeats, len(seeds))
             attempts = needed * ATTEMPTS_PER_REPEAT
-        renamed = case.model_copy(update={"campaign": REGRESSIONS, "case": name, **changes})
+        renamed = case.model_copy(update={"case": name, **changes})
         kinds = set(planned_kinds(case))
         yield RepeatedCase(renamed, needed, kinds & own_kinds or kinds, seeds, attempts)
 
@@ -176,9 +185,13 @@ def run_in_turns(repeated_by_name: Mapping[str, RepeatedCase], deadline: float, 
             timer.start()
         try:
             case = repeated.next_case()
-            repeated.add(result_of(case, *runner.run_case(case, number)))
+            outcome, directory = runner.run_case(case, number)
         finally:
             timer.cancel()
+        repeated.add(result_of(case, outcome, directory))
+        if isinstance(outcome, RashomonError):
+            record_run(repeated.representative(), [])  # the runner may raise the error
+            runner.handle_failure(case, outcome, directory)
         if is_interruptible and time.monotonic() >= deadline:
             runner.interrupt.clear()
             runner.notes.append(f"{repeated.case.case}: the time ended during this run. Raise --minutes.")
