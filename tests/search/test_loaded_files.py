@@ -156,6 +156,24 @@ def test_all_code_and_configuration_of_the_project_counts_if_nothing_was_observe
     assert sorted(changed_files(loaded, here)) == [f"../{name}" for name in noticed]
 
 
+@pytest.mark.skipif(not shutil.which("git"), reason="needs Git")
+def test_the_files_that_git_tracks_count_if_nothing_was_observed(tmp_path):
+    noticed = ["etc/störe", "lib/common", "settings.tmpl"]
+    tracked = [*noticed, "findings/lost-write.yaml", "nightly", "results/plan/notes"]
+    names = [*tracked, "data/journal"]
+    for name in names:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("systems: [" if name in noticed else "systems: store.yaml")
+    for arguments in (["init"], ["add", "--force", *tracked]):
+        subprocess.run(["git", *arguments], cwd=tmp_path, check=True, capture_output=True)
+    here = tmp_path / "lib"
+    loaded = select_project_files(here, tmp_path / "results")
+    assert changed_files(loaded, here) == []
+    for name in names:
+        (tmp_path / name).write_text("second")
+    assert sorted(changed_files(loaded, here)) == ["../etc/störe", "../settings.tmpl", "common"]
+
+
 @pytest.mark.parametrize("name", [".env", ".env.local", "etc/store.env"])
 def test_a_file_of_variables_counts_if_nothing_was_observed(tmp_path, name):
     (tmp_path / name).parent.mkdir(exist_ok=True)

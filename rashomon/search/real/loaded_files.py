@@ -8,13 +8,15 @@ A short run without a verdict has the workload, the maintenance tasks and a rest
 A file that any replica writes is data or a log, and so are its neighbors in a subdirectory, unless they are code. One or two
 written files, such as a PID file and a log, make data only of the neighbors with the same suffix.
 
-If the replicas cannot be watched, as without `strace`, all code and configuration of the project counts.
+If the replicas cannot be watched, as without `strace`, all code and configuration of the project counts, and so do the other
+files that Git tracks.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -125,22 +127,38 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
 
 def select_project_files(here: Path, results: Path) -> LoadedFiles:
     """Return the digests of the files that count if the replicas cannot be watched. Those below `here` come first."""
-    paths = dict.fromkeys([*files_in(here, results), *files_in(project_of(here), results)])
-    own = [path for path in paths if is_code(path) or _is_configuration(path)]
+    project = project_of(here)
+    paths = dict.fromkeys([*files_in(here, results), *files_in(project, results)])
+    tracked = _tracked_files(project)
+    recognized = [path for path in paths if is_code(path) or _is_configuration(path)]
+    candidates = dict.fromkeys([*recognized, *(path for path in paths if path in tracked)])
+    own = [path for path in candidates if path.is_file() and not _is_campaign(path)]
     digests = {_relative_name(path, here): digest_file(path)[:_DIGEST_LENGTH] for path in own[:_MAX_FILES]}
     return LoadedFiles(digests=digests, is_observed=False)
 
 
+def _tracked_files(project: Path) -> set[Path]:
+    """Return the files that Git tracks. There are none outside a checkout, or without Git."""
+    command = ["git", "ls-files", "-z", "--recurse-submodules"]
+    try:
+        names = subprocess.run(command, cwd=project, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        return set()
+    return {project / os.fsdecode(name) for name in names.split(b"\0") if name}
+
+
 def _is_configuration(path: Path) -> bool:
-    """Return whether a file may configure the replicas. A campaign or a saved finding does not."""
     has_variables = "env" in path.name.split(".")[1:]
-    if not ((has_variables or CONFIGURATION.fullmatch(path.suffix)) and path.is_file()):
-        return False
+    return has_variables or bool(CONFIGURATION.fullmatch(path.suffix))
+
+
+def _is_campaign(path: Path) -> bool:
+    """Return whether a file is a campaign, such as a saved finding."""
     with suppress(BadInput):
-        if "systems" in read_text(path):  # parsing all files would be slow
+        if not is_code(path) and "systems" in read_text(path):  # parsing all files would be slow
             data = read_document(path).data
-            return not (isinstance(data, dict) and "systems" in data)
-    return True
+            return isinstance(data, dict) and "systems" in data
+    return False
 
 
 def _relative_name(path: Path, here: Path) -> str:
