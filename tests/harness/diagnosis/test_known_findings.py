@@ -17,11 +17,14 @@ from rashomon.checking.checkers.result import CheckResult, Finding, MessageExpla
 from rashomon.checking.checkers.run.conditions import (
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
+    NOT_RECOVERED,
+    SERVES_AGAIN,
     Circumstances,
     condition_event,
     decide,
 )
 from rashomon.checking.checkers.run.final_reads import LAST_ROUND, STOPPED_WAITING
+from rashomon.checking.checkers.run.recovery_findings import silent_replica_finding
 from rashomon.checking.history.events import FINAL_READS
 from rashomon.cli.main import main
 from rashomon.common import yaml_document
@@ -191,6 +194,16 @@ def test_an_accepted_loss_is_no_part_of_a_second_bug(end, anomaly):
     unseen = condition(DATA_SEEN_AGAIN, Finding("", "lost write", "x is lost", "x"))
     parts = KILL, deleted, lost, overwritten, final_reads, unseen, condition(CAUGHT_UP)
     assert check({**LOSS, "faults": ["crash"]}, *parts)[:2] == ("violation", {anomaly})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", [None, "", "x"])
+def test_accepted_damage_does_not_hide_a_replica_that_never_serves_again(key):
+    lost = condition(DATA_SEEN_AGAIN, Finding("", "lost write", "A write is lost.", key))
+    parts = {**LOSS, "faults": ["crash"]}, KILL, write(3, 1), read(5, 1), lost, condition(CAUGHT_UP)
+    silent = condition(SERVES_AGAIN, silent_replica_finding("n2", None, None, 5))
+    assert check(*parts)[0] == "valid"
+    assert check(*parts, silent)[:2] == ("violation", {NOT_RECOVERED})
 
 
 def test_an_accepted_finding_does_not_stand_in_for_the_conditions_of_valid():

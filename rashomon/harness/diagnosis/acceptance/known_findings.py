@@ -16,7 +16,7 @@ from rashomon.checking.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.checking.checkers.guarantees import DATA_GUARANTEES
 from rashomon.checking.checkers.models.model import Model
 from rashomon.checking.checkers.result import CheckResult, Finding
-from rashomon.checking.checkers.run.conditions import WAITED_FOR_DATA, Conditions, condition_event
+from rashomon.checking.checkers.run.conditions import NOT_RECOVERED, WAITED_FOR_DATA, Conditions, condition_event
 from rashomon.checking.checkers.text.finding_text import first_line
 from rashomon.checking.history.events import Event
 from rashomon.harness.campaign.checks import checker_names, checkers_of_values, run_checkers
@@ -109,6 +109,8 @@ class KnownFindings(RunAcceptance):
 
     def _is_effect(self, finding: Finding) -> bool:
         assert finding.diagnosis is not None
+        if finding.anomaly == NOT_RECOVERED:  # wrong data does not keep a replica from responding
+            return False
         # A replica with wrong data also lacks the right data.
         return finding.diagnosis.is_effect or (finding.checker == Conditions.name and finding.key in self._damaged_keys)
 
