@@ -3,6 +3,7 @@
     disruptions.py    the takeovers, crashes and power losses that may lose the latest writes
     lost_copies.py    the stops that leave a store in memory without a copy of a write
     misses.py         every acknowledged change that an operation has missed
+    loss_evidence.py  whether the reads and the files support an entry that blames an event for a loss
     revision.py       the history without the misses that an entry accepts
     fresh_keys.py     the history of a store in memory, with new keys after each loss of all its data
     entries.py        compares a `Behavior` with the entries, and words the narrowest entry for it

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 from rashomon.checking.checkers.diagnosis import Behavior
 from rashomon.checking.history.events import Event
+from rashomon.checking.history.faults import RecordedInjection
 from rashomon.checking.history.functions import READS
 from rashomon.checking.history.operations import TRANSACTION, HistoryOperation, end_of
 from rashomon.checking.history.values import canonical
@@ -30,6 +31,7 @@ from rashomon.harness.diagnosis.acceptance.entries import (
     accepting_entry,
     bound_for,
 )
+from rashomon.harness.diagnosis.acceptance.loss_evidence import USUAL_LOSS_SECONDS, LossEvidence
 from rashomon.harness.diagnosis.acceptance.misses import (
     CellChange,
     CellSighting,
@@ -41,8 +43,6 @@ from rashomon.harness.diagnosis.acceptance.misses import (
 from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
 from rashomon.harness.spec.accept import AcceptEntry
 
-_USUAL_LOSS_SECONDS = 1.5
-"""Without an entry, a write that is this close to a disruption is taken for lost rather than for late."""
 _ERROR = "excluded by an entry of `accept`"
 
 
@@ -80,13 +80,16 @@ class Revision:
         disruptions: Sequence[Disruption],
         entries: Sequence[AcceptEntry],
         promise: Promise,
+        faults: Sequence[RecordedInjection],
     ) -> None:
         self._operations = operations
         self._disruptions = disruptions
         self._entries = entries
         self._promise = promise
-        self._horizon = max((entry.within_seconds or 0 for entry in entries), default=0) or _USUAL_LOSS_SECONDS
+        self._horizon = max((entry.within_seconds or 0 for entry in entries), default=0) or USUAL_LOSS_SECONDS
         self._losses = cache(self._possible_losses)
+        self._evidence = LossEvidence(operations, faults)
+        self._supported_losses = cache(self._find_supported_losses)
         self._is_merely_stale = cache(self._shows_past_state)
         self._last_reads: set[tuple[str, HistoryOperation]] = set()
         """The last final read of each key on each replica."""
@@ -312,7 +315,7 @@ class Revision:
         gone = {
             change for seen, missed in self._unmatched.items() if seen in self._last_observations for change in missed
         }
-        lossy = {loss.behavior.name for change in gone for loss in self._losses(change)[:1]}
+        lossy = {loss.behavior.name for change in gone for loss in self._supported_losses(change)[:1]}
         for seen, missed in self._unmatched.items():
             acknowledged = [change for change in missed if change.operation and change.operation.type == "ok"]
             extremes = {missed[0], missed[-1], *acknowledged[:1], *acknowledged[-1:]}
@@ -323,8 +326,23 @@ class Revision:
         for change in gone:  # a list that had the lost append contradicts the later lists
             if change.operation and change.operation.f == TRANSACTION:
                 for seen in change.sightings:
-                    needs[seen.operation.index] += map(self._entry_for, self._losses(change)[:1])
+                    needs[seen.operation.index] += map(self._entry_for, self._supported_losses(change)[:1])
         return needs
+
+    @cached_property
+    def _misses_by_change(self) -> dict[CellChange, list[HistoryOperation]]:
+        """The operations that have missed each change since it was last seen."""
+        misses = defaultdict(list)
+        for seen in (seen for cell in self._cells for seen in (*cell.observations, *cell.refusals)):
+            for change in seen.missed:
+                if seen.operation.began > change.last_seen:
+                    misses[change].append(seen.operation)
+        return misses
+
+    def _find_supported_losses(self, change: CellChange) -> list[_Loss]:
+        """Return the possible losses of a change for which an entry may be offered."""
+        misses = self._misses_by_change.get(change, ())
+        return [loss for loss in self._losses(change) if self._evidence.supports(loss.disruption, change, misses)]
 
     @cached_property
     def _unbounded_events(self) -> set[Disruption]:
@@ -332,7 +350,7 @@ class Revision:
         writes = (operation for operation in self._operations if operation.type == "ok" and not _only_reads(operation))
         first_ns = min((write.return_ns or 0 for write in writes), default=0)
         missed = {change for changes in self._unmatched.values() for change in changes}
-        losses = (loss for change in missed for loss in self._losses(change)[:1])
+        losses = (loss for change in missed for loss in self._supported_losses(change)[:1])
         return {
             event
             for behavior, event in losses
@@ -345,7 +363,7 @@ class Revision:
         unbounded = self._unbounded_events
         if loss.disruption.stops_all and any(event.stops_all and event.name != POWER_LOSS for event in unbounded):
             return Behavior(kind=IN_MEMORY)
-        is_usual = loss.behavior.seconds <= _USUAL_LOSS_SECONDS
+        is_usual = loss.behavior.seconds <= USUAL_LOSS_SECONDS
         return loss.behavior if is_usual or loss.disruption not in unbounded else None
 
     @cached_property
@@ -361,7 +379,7 @@ class Revision:
         lateness = None if is_gone else next(self._lateness(seen, change), None)
         if lateness and not self._last_reads:  # an interrupted run cannot show that the change is gone
             return lateness
-        for loss in self._losses(change):
+        for loss in self._supported_losses(change):
             # write 1   (crash)   read -> null   write 2      the replica may only have been slow to replay its journal
             behavior, event = loss
             is_keeper = operation.replica in event.keepers

@@ -119,7 +119,7 @@ class RunAcceptance:
         has_order = spec.checks.staleness_limit_ms is not None or _ORDERING_CHECKERS.intersection(checker_names(spec))
         promise = Promise(model in _REGISTER_MODELS, is_current, is_current or bool(has_order))
         with suppress(BadHistory, TypeError, ValueError):  # the checkers report results of the wrong type
-            return Revision(pair_events(events).operations, self._disruptions, spec.accept, promise)
+            return Revision(pair_events(events).operations, self._disruptions, spec.accept, promise, self._run.faults)
         return None
 
     @cached_property
