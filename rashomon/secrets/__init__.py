@@ -6,6 +6,7 @@
     command_lines.py  the places of secrets in commands, and in the statements and configurations within them
     settings.py       the values of YAML, TOML, INI and JSON, with their keys and positions
     source_code.py    the same for the strings of a program
+    generated_keys.py the words and bytes that may be keys, although they have no name
     known.py          a set of known values, with their spellings
     redact.py         the secrets that this process knows, and the functions that hide them
     log_search.py     redacts a block of a log, with `log_patterns.py`, `log_budget.py` and `private_keys.py`

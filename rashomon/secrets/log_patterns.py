@@ -8,7 +8,7 @@ needs a marker here. `tests/secrets/test_logs.py` compares the result with the r
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from rashomon.secrets.known import PASSWORD_MARKERS
 from rashomon.secrets.names import NAME_ENDINGS, NAME_PARTS, WORD_WITHOUT_SECRET
@@ -61,10 +61,13 @@ MARKERS = [
         rb"begin [a-z ]{0,40}private key[a-z ]*+-----[^\S\n]*+\S",
         rb"_variables: \{",
         rb"loginmodule",
-        rb"into[^\S\n]++[^\s(]{1,200}+[^\S\n]*+\([^()\n]*(?:pass|phrase|pw|pin(?![a-z]))",
     )
 ]
 """The markers of the other places that have no name, in lower case."""
+_INTO = rb"into[^\S\n]++[^\s(]{1,200}+[^\S\n]*+\("
+INSERT = re.compile(_INTO + rb"[^()\n]*(?:pass|phrase|pw|pin)")
+"""The marker of an `INSERT` with a column that resembles a password, such as `passenger`."""
+COLUMNS = re.compile(_INTO + rb"(?=([^()\n]*+))", re.IGNORECASE)
 SCRIPT_MARKERS = [re.compile(marker.encode()) for marker in PASSWORD_MARKERS]
 _NAME_KEYS = (rb"(?<![^\s,])user=", rb"(?<![^\s,])db=", b'"user":"', b'"user": "', b'"dbname":"', b'"dbname": "')
 """What precedes the names of the user and the database in each line of a database's log."""
@@ -87,6 +90,11 @@ def possible_in(lowered: bytes, searched: Sequence[re.Pattern[bytes]]) -> list[r
     word_by_pattern = {pattern: _FIRST_WORD.findall(pattern.pattern)[0] for pattern in searched}
     present = {word for word in set(word_by_pattern.values()) if word in letters}
     return [pattern for pattern, word in word_by_pattern.items() if word in present]
+
+
+def insert_into(column_lists: Iterable[bytes]) -> re.Pattern[bytes]:
+    """Return the marker of an `INSERT` with one of these lists of `COLUMNS`."""
+    return re.compile(b"%b(?:%b)" % (_INTO, b"|".join(re.escape(searched_form(columns)) for columns in column_lists)))
 
 
 def value_after(lead_in: bytes) -> re.Pattern[bytes]:

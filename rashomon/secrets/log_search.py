@@ -16,7 +16,7 @@ from itertools import chain, islice
 from rashomon.secrets import log_patterns as patterns
 from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, as_whole_word, spellings
 from rashomon.secrets.log_budget import LOOKUP, MATCH, SETTING, LogBudget, cost_of_parsing
-from rashomon.secrets.names import can_be_secret
+from rashomon.secrets.names import can_be_secret, is_password_name
 from rashomon.secrets.text import HIDDEN, has_secret_name, merged, named_places, occurrences
 
 _HIDDEN = HIDDEN.encode()
@@ -152,7 +152,7 @@ class LogSearch:
         found = _Found()
         lowered = patterns.searched_form(block)
 
-        possible = patterns.possible_in(lowered, [*patterns.NAME_ENDS, *patterns.MARKERS])
+        possible = patterns.possible_in(lowered, [*patterns.NAME_ENDS, *patterns.MARKERS, patterns.INSERT])
 
         def matches(searched: Sequence[_Pattern]) -> Iterator[re.Match[bytes]]:
             for pattern in searched:
@@ -168,12 +168,21 @@ class LogSearch:
                 found.unclear.append(login.start() + 1)
         ends = self._name_ends(block, lowered, [end for end in patterns.NAME_ENDS if end in possible], found)
         self._add_named_secrets(block, lowered, ends, found)
-        found.unclear += (
-            marker.start() for marker in matches([marker for marker in patterns.MARKERS if marker in possible])
-        )
+        markers = [marker for marker in patterns.MARKERS if marker in possible]
+        if patterns.INSERT in possible and patterns.INSERT.search(lowered):
+            markers += self._insert_markers(block)
+        found.unclear += (marker.start() for marker in matches(markers))
         self._add_bearer_tokens(block, found)
         self._add_scripts(block, lowered, found)
         return found
+
+    def _insert_markers(self, block: bytes) -> list[_Pattern]:
+        """Return the marker of the statements that insert a password. Each list of columns is examined only once."""
+        column_lists = sorted(set(patterns.COLUMNS.findall(block)))
+        if not self._budget.spend(sum(cost_of_parsing(len(columns), is_script=False) for columns in column_lists)):
+            return [patterns.INSERT]
+        with_password = [columns for columns in column_lists if _has_password_column(columns)]
+        return [patterns.insert_into(with_password)] if with_password else []
 
     def _name_ends(
         self, block: bytes, lowered: bytes, searched: Sequence[_Pattern], found: _Found
@@ -347,6 +356,10 @@ class _TokenIndex:
                 for offset, token in self._tokens_by_piece.get(block[position : position + _PIECE_BYTES], ()):
                     if block.startswith(token, position - offset):
                         yield position - offset, position - offset + len(token)
+
+
+def _has_password_column(columns: bytes) -> bool:
+    return any(map(is_password_name, re.findall(r"\w+", columns.decode("utf-8", "surrogateescape"))))
 
 
 def _encoded(texts: Iterable[str]) -> list[bytes]:

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 import yaml
 
 from rashomon.secrets.command_lines import places_in_script
+from rashomon.secrets.generated_keys import has_random_bytes, keys_in
 from rashomon.secrets.key_paths import (
     NAME_KEY,
     PAIRS_OF_NAMES,
@@ -34,7 +35,7 @@ from rashomon.secrets.redact import (
     redact_known,
 )
 from rashomon.secrets.settings import CONFIGURATION, Setting, UnreadableSettings, hide_settings, read_settings
-from rashomon.secrets.source_code import read_constants
+from rashomon.secrets.source_code import read_constants, without_identifiers
 from rashomon.secrets.text import SecretPlace, hide_spans, merged, places_in_text
 
 STORED_SECRET = (
@@ -52,10 +53,7 @@ _SCRIPT = re.compile(r"(\.(sh|bash|sql|env|txt|acl))?")
 _SHELL = re.compile(r"#!.*\b(ba|da|z)?sh\b")
 _KEY_FILE = re.compile(r"pass|pw|secret|token|key(file)?$|cookie|userlist", re.IGNORECASE)
 _LONE_WORD = re.compile(r'\s*"?([^\s":=(]+=*)"?\s*')
-_BASE64_WORD = re.compile(r"[\w+/-]{22,}")
-_BYTES_AS_NUMBERS = re.compile(r"(?:\b(?:0x\w\w|\d{1,3}),\s*){15}|(?:\\x\w\w.{0,12}?){4}")
 _SCHEME = re.compile(r"^(Bearer|Basic) ")
-_CHANGE_OF_CASE = re.compile(r"[a-z\d][A-Z]")
 _NAMES = re.compile(
     rf"""(?:(?<!\S)-[uUd] ?|(?<![A-Za-z]){NAME_KEY}(?:["']? *[=:] *| ))["']?([\w-]+)|://(\w+)[:@]|@([\w-]+)[:\d]*/(\w+)"""
 )
@@ -119,11 +117,12 @@ def may_hold_key(path: Path) -> bool:
         text = without_secrets(path)
     except UnreadableSettings:
         return True
+    words = without_identifiers(text) if path.suffix == ".py" else text
     return bool(
         re.search("[\0\udc80-\udcff]", text)
         or _LONE_WORD.fullmatch(text)
-        or _BYTES_AS_NUMBERS.search(text)
-        or any(_keys_in(text))
+        or has_random_bytes(text)
+        or any(keys_in(words, is_program=_is_program(path, text)))
     )
 
 
@@ -143,18 +142,9 @@ def without_secrets(path: Path) -> str:
     return redact_known(_COMMENT.sub(lambda comment: _without_places(comment[0]), text))
 
 
-def _keys_in(text: str) -> Iterator[tuple[int, int]]:
-    """Yield the spans of the words that may be generated keys. The digest of an image is none."""
-    yield from (word.span() for word in RANDOM_WORD.finditer(text) if not text.endswith("@sha256:", 0, word.start()))
-    for word in _BASE64_WORD.finditer(text):
-        is_mixed = len(_CHANGE_OF_CASE.findall(word[0])) > len(word[0]) // 16  # unlike `HERE/redis-7-2/bin/server`
-        if is_mixed and not word[0].isupper() and RANDOM_WORD.search(re.sub("[_+/-]", "", word[0])):
-            yield word.span()
-
-
 def _without_keys(text: str, suffix: str) -> str:
     """Hide what may be a generated key, except in a setting such as `image` or `cluster_id`, and in the path of a file."""
-    if not (keys := merged(_keys_in(text))):
+    if not (keys := merged(keys_in(text))):
         return text
     named = list(filter(_identifies, read_settings(text, suffix)))
     unnamed = (key for key in keys if not any(setting.start <= key[0] < setting.end for setting in named))

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import ast
 import re
+import tokenize
 import warnings
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import lru_cache
+from io import StringIO
 from itertools import pairwise
 
 from rashomon.secrets.key_paths import KeyPath, name_of_option
-from rashomon.secrets.names import is_password_name, is_secret_name
+from rashomon.secrets.names import is_password_name, is_secret_name, words_of
 from rashomon.secrets.settings import Setting, parsing, setting_within
 from rashomon.secrets.text import named_places
 
@@ -48,6 +51,15 @@ def read_constants(source: str, suffix: str) -> tuple[Setting, ...]:
     is_python = suffix == ".py" or re.match(r"#!.*python", source)
     with parsing():
         return tuple(_python_constants(source) if is_python else _other_constants(source))
+
+
+def without_identifiers(source: str) -> str:
+    """Return Python with plain words for its long identifiers, such as `StoreV2ServiceV1Stub`, also in its strings."""
+    names = set()
+    with suppress(tokenize.TokenError, SyntaxError):
+        tokens = tokenize.generate_tokens(StringIO(source.removeprefix("\ufeff"), newline=None).readline)
+        names = {token.string for token in tokens if token.type == tokenize.NAME}
+    return re.sub(r"\w{16,}", lambda word: words_of(word[0]) if word[0] in names else word[0], source)
 
 
 def _other_constants(source: str) -> Iterator[Setting]:

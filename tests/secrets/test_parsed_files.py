@@ -14,6 +14,7 @@ from rashomon.secrets.settings import read_settings
 from rashomon.secrets.suspected import only_ordinary_settings, without_credentials
 
 KEY = "9f86d081884c7d659a2feaa0c55ad015"
+UUID = "3f2b8c1e-7d4a-4e96-b05c-91a6e8d2f473"
 
 
 def only_words(text):
@@ -157,6 +158,30 @@ def test_a_configuration_without_secrets_stays_the_same(tmp_path, name, text):
 )
 def test_a_program_without_secrets_stays_the_same(tmp_path, text):
     assert copy_of(tmp_path, "a.py", text) == text
+
+
+@pytest.mark.parametrize(
+    ("text", "is_withheld"),
+    [
+        (r'HEADER = b"\x00\x00\x00\x00" + b"\x00\x01\xff\xffPING\x80"', False),
+        (f"COUNTS = {[0] * 20}", False),
+        ('OWNER = "00000000-0000-0000-0000-000000000001"', False),
+        (f'TENANT_ID = "{UUID}"\nowner = uuid.UUID("{UUID}")', False),
+        (f'# see https://example.org/ann/store/commit/{KEY}\nstore.evalsha("{KEY}", 1)', False),
+        ('from store import KVStoreV2ServiceV1Stub\n"""Uses KVStoreV2ServiceV1Stub."""', False),
+        (f'CONSUL = "{UUID}"', True),
+        (f'SESSION_ID = "{UUID}"', True),
+        (f'log_in(auth, id="{UUID}")', True),
+        (f'hashlib.sha256(b"{KEY}")', True),
+        ('WORD = "KVStoreV2ServiceV1Stub"', True),
+        (f"MATERIAL = {bytes(4) + bytes.fromhex(KEY)!r}", True),
+        (f"MATERIAL = {[*bytes(16), *bytes.fromhex(KEY)]}", True),
+    ],
+    ids=lambda value: only_words(str(value)),
+)
+def test_a_program_is_withheld_only_for_what_may_be_a_key(tmp_path, text, is_withheld):
+    (tmp_path / "a.py").write_text(text)
+    assert may_hold_key(tmp_path / "a.py") == is_withheld
 
 
 def test_a_compose_file_loses_the_words_that_may_be_keys(tmp_path):
