@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import PurePath
 
-from rashomon.secrets.names import VARIABLE, is_ordinary_word, is_secret_name
+from rashomon.secrets.names import BEFORE_DEFAULT, VARIABLE, is_ordinary_word, is_secret_name
 from rashomon.secrets.text import ARRAY, QUOTED, SecretPlace, array_elements, places_in_text, places_of, value_at
 
 _TOKEN = re.compile(
@@ -84,7 +84,7 @@ _STATEMENTS = [
     )
 ]  # fmt: skip
 _KEY = re.compile(r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""")
-_ASSIGNMENT = re.compile(r"(?<![\w$-])(\w+)=|\$\{(\w+):?[-=]")
+_ASSIGNMENT = re.compile(rf"(?<![\w$-])(\w+)=|\$\{{([\w.]+){BEFORE_DEFAULT}")
 _FUNCTION = re.compile(r"(?<![\w-])([\w-]+) *\(\)\s*\{|\bfunction +([\w-]+)")
 _PARAMETER = re.compile(r"\$\{?([1-9])\}?")
 _INDEXED = re.compile(r"(?<![\w$-])(\w+)\[[^]\s]*\]=")

@@ -11,11 +11,15 @@ KeyPath = tuple[str | int, ...]
 
 PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing", "save", "trigger")
 """The keys of a description or a campaign whose values are prose, responses, names or the words of a log."""
-PAIRS_OF_NAMES = ("links", "external_links", "extra_hosts")
-"""The keys of a Compose service with values such as `auth:ALIAS`, in which `auth` is a host."""
 NAME_KEY = r"(?i:user(?:name)?|role|db(?:name)?|database|image|host(?:name)?|name|uuid|cluster.id)"
 """Matches a key whose value is the name of something."""
 
+_OWN_PROSE = re.compile(
+    r"(http|command)/(refused|.+/(save|acknowledged|refused|missing))|(.+/)?(faults|nemesis)(/.+)?/trigger"
+)
+"""Matches the paths at which Rashomon's own files have the `PROSE_KEYS`. Elsewhere, `save` may have a password below it."""
+_LISTS_OF_HOSTS = ("links", "external_links", "extra_hosts")
+"""The keys of a Compose service with values such as `auth:ALIAS`, in which `auth` is a host."""
 _KEYS_OF_NAMED_PARTS = ("services", "depends_on", "volumes", "networks", "configs")
 """The keys of a Compose file below which `auth` or `accounts` is only the name of a part."""
 _WRAPPER = re.compile(r"(^|_)(value|default|data|string|text|material|code|hex|base)$")
@@ -26,6 +30,11 @@ _DESCRIBES = re.compile(
     r"|region|group|version|commit|digest|checksum|request|class|driver|engine|strategy|scheme|mechanism|title|label)s?$"
 )
 """Matches the name of a setting that has no secret even next to the settings that do."""
+_PROPERTY = re.compile(r"(^|_)(storage|store|cache|order|sync|refill|[a-z]{3,}(tion|ing|ency|ator))$")
+_CHOICE = re.compile(
+    r"(?i)(in.?)?memory|disk|file|oldest|newest|l[rf]u|[fl]ifo|random|hash(ed)?|range|a?sync|auto|manual|lazy|eager|steady"
+    r"|strict|strong|eventual|slash|colon|comma|dot|dash"
+)
 _SUGGESTS_CREDENTIAL = re.compile(r"(^|_)((admin|account|login|acl|licen[cs]e|key)s?|users|secrets|sasl|jaas)$")
 _HINT = re.compile(
     r"(^|_)(pass|pw|secret|token|cred|auth|cookie|crypt|salt|key|user|admin|login|account|acl|sasl|jaas|private|licen[cs]e"
@@ -47,13 +56,22 @@ def names_in(path: KeyPath) -> list[str]:
     return names[:-1] if len(names) > 1 and _WRAPPER.fullmatch(names[-1]) else names
 
 
-def secret_name_in(path: KeyPath) -> str:
+def is_prose(path: KeyPath, value: str) -> bool:
+    """Return whether a value is prose, a response or the name of a host, whatever secret it seems to name."""
+    keys = [key for key in path if isinstance(key, str)]
+    parent, name = ["", "", *keys][-2:]
+    is_host = parent == "extra_hosts" or (name in _LISTS_OF_HOSTS and re.fullmatch(r"[\w.-]+[:=][\w.:${}-]+", value))
+    is_own = any(key in PROSE_KEYS and _OWN_PROSE.fullmatch("/".join(keys[:end])) for end, key in enumerate(keys, 1))
+    return bool(is_host) or is_own or name in ("description", "record_name")
+
+
+def secret_name_in(path: KeyPath, value: str) -> str:
     """Return the name that marks the value at a path as a secret, or an empty string.
 
     That is its own key, or a heading such as `users` directly above a key that may be the name of an account.
     """
     names = names_in(path)
-    if not names or any(name in PROSE_KEYS or name in PAIRS_OF_NAMES or names_variables(name) for name in names):
+    if not names or any(map(names_variables, names)) or is_prose(path, value):
         return ""
     *_, heading, name = "", *names
     if is_secret_name(name):
@@ -61,7 +79,11 @@ def secret_name_in(path: KeyPath) -> str:
     key = words_of(f"{heading}_{name}").removesuffix("s")  # such as `api_keys`, or `key` below `encryption`
     if key.endswith("_key") and is_secret_name(key) and not is_any_key_name(key):
         return key
+    if path[-3:-2] == (name,) and path[-1] == 1 and holds_accounts(name):  # such as `users: [[NAME, VALUE]]`
+        return "secret"
     if path[-2:] == (heading, name) and holds_accounts(heading):
+        if is_choice(name, value) and not is_password_name(heading):
+            return ""
         is_owner = name in ("db", "database", "user") and heading.lower().endswith(("passwords", "secrets", "tokens"))
         if is_owner or not describes(name):
             return "password" if is_password_name(heading) else "secret"
@@ -82,6 +104,11 @@ def holds_accounts(heading: str) -> bool:
 def describes(name: str) -> bool:
     """Return whether a setting has a name, an address, a method or the like, as `key_prefix` and `auth_mode` do."""
     return name != "users" and (_DESCRIBES.search(words_of(name)) is not None or is_about_a_secret(f"a_{name}"))
+
+
+def is_choice(name: str, value: str) -> bool:
+    """Return whether both words of a pair show it to be a setting such as `storage: memory`, and not an account."""
+    return _PROPERTY.search(words_of(name)) is not None and _CHOICE.fullmatch(value) is not None
 
 
 def suggests_credential(name: str) -> bool:

@@ -11,7 +11,11 @@ NAME_ENDINGS = (
     "key", "bearer",
 )  # fmt: skip
 """Every secret name contains one of the parts or has one of the endings, so a text without them has no such name."""
-VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{(\w+)(?::?\?[^}]*|:?[-=](?P<default>[^}]*))?\})")
+BEFORE_DEFAULT = r"(?::?[-=]|(?<!env):(?![+?\s$(]|\d{1,2}[:}]))"
+"""Matches the sign in `${NAME:-VALUE}` and in Spring's `${NAME:VALUE}`, but not in `${NAME:0:4}` or `${env:NAME}`."""
+VARIABLE = re.compile(
+    rf"\$(?:([A-Za-z_]\w*)|\{{(?:env:)?([\w.]+)(?::?\?[^}}]*|{BEFORE_DEFAULT}(?P<default>[^}}]*))?\}})"
+)
 RANDOM_WORD = re.compile(
     r"(?<![A-Za-z0-9])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
     r"|[A-Za-z0-9+/]{20,200}={1,2}(?![\w/])"

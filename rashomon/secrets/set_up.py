@@ -17,10 +17,10 @@ from rashomon.secrets.command_lines import places_in_script
 from rashomon.secrets.generated_keys import has_random_bytes, keys_in
 from rashomon.secrets.key_paths import (
     NAME_KEY,
-    PAIRS_OF_NAMES,
     PROSE_KEYS,
     KeyPath,
     describes,
+    is_prose,
     names_in,
     names_variables,
     secret_name_in,
@@ -236,16 +236,15 @@ def _settings(data: Any, path: KeyPath, seen: set[tuple[int, KeyPath]]) -> Itera
     elif isinstance(data, dict):
         yield from (("name", str(service)) for service in (data if name == "services" else ()))
         for key, value in data.items():
-            if key not in (*PROSE_KEYS, *PAIRS_OF_NAMES):
-                yield from _settings(value, (*path, str(key)), seen)
+            yield from _settings(value, (*path, str(key)), seen)
     elif isinstance(data, list):
         is_command = any(isinstance(item, str) and item.startswith("-") for item in data)
-        if is_command:
+        if is_command and not is_prose(path, ""):
             yield "", " ".join(f'"{item}"' if " " in str(item) else str(item) for item in data)
         for index, item in enumerate(() if is_command else data):
             yield from _settings(item, (*path, index), seen)
-    elif isinstance(data, str | int) and not isinstance(data, bool):
-        yield secret_name_in(path) or name, str(data)
+    elif isinstance(data, str | int) and not isinstance(data, bool) and not is_prose(path, str(data)):
+        yield secret_name_in(path, str(data)) or name, str(data)
 
 
 def _paths_in(text: str, here: Path) -> Iterator[Path]:
@@ -301,7 +300,7 @@ def _named_secrets(path: Path, settings: Iterable[Setting]) -> Iterator[tuple[Se
     """Yield the settings of a file whose keys mark them as secrets, without a scheme such as `Bearer`."""
     is_program = not CONFIGURATION.fullmatch(path.suffix)
     for setting in settings:
-        name = secret_name_in(setting.path)
+        name = secret_name_in(setting.path, setting.value)
         if name and not (is_program and _is_key_of_store(name, setting.value)):
             value = _SCHEME.sub("", setting.value)
             is_verbatim = setting.end - setting.start == len(setting.value)

@@ -127,15 +127,24 @@ def _with_names_of_options(settings: list[Setting]) -> Iterator[Setting]:
 
 
 def _with_names_of_pairs(settings: list[Setting]) -> Iterator[Setting]:
-    """Treat `{name: DB_PASSWORD, value: VALUE}` like `{DB_PASSWORD: VALUE}`. After `key`, a name needs capitals."""
+    """Treat `{name: DB_PASSWORD, value: VALUE}` like `{DB_PASSWORD: VALUE}`. After `key`, a name needs capitals.
+
+    The same applies to a list of pairs, such as `[[Authorization, VALUE]]`.
+    """
     name_by_parent = {
         setting.path[:-1]: setting.value
         for setting in settings
-        if _last_key(setting) == "name" or (_last_key(setting) == "key" and setting.value.isupper())
+        if _last_key(setting) == "name"
+        or (_last_key(setting) == "key" and setting.value.isupper())
+        or (_last_key(setting) == "0" and _is_in_nested_list(setting) and is_secret_name(setting.value))
     }
     for setting in settings:
-        name = name_by_parent.get(setting.path[:-1]) if _last_key(setting) == "value" else None
+        name = name_by_parent.get(setting.path[:-1]) if _last_key(setting) in ("value", "1") else None
         yield setting._replace(path=(*setting.path[:-1], name, "value")) if name else setting
+
+
+def _is_in_nested_list(setting: Setting) -> bool:
+    return [type(key) for key in setting.path[-2:]] == [int, int]
 
 
 def _last_key(setting: Setting) -> str:

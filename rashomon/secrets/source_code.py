@@ -12,17 +12,22 @@ from functools import lru_cache
 from io import StringIO
 from itertools import pairwise
 
+from rashomon.secrets.command_lines import places_in_arguments
 from rashomon.secrets.key_paths import KeyPath, name_of_option
 from rashomon.secrets.names import is_password_name, is_secret_name, words_of
 from rashomon.secrets.settings import Setting, parsing, setting_within
-from rashomon.secrets.text import named_places
+from rashomon.secrets.text import HIDDEN, SecretPlace, named_places
 
 _LOOKUP = re.compile(r"(?i)get|env|default|config|option|argument|header|^(set|pop|fetch)$")
 """Matches a function whose first argument is a name, and whose second is its value or its default."""
 _DECODER = re.compile(r"fromhex|unhexlify|b\d\ddecode|^(str|bytes|[Ff]ield)$")
-_TAKES_PASSWORD = re.compile(r"[a-z]Auth$|^Secret|^(set|check|hash|generate)_password")
+_TAKES_PASSWORD = re.compile(
+    r"[a-z]Auth$|(Plain|Basic|Password)Credentials?$|^Secret|^(set|check|hash|generate)_password"
+)
 _LOGINS = ("login", "auth", "authenticate")
-"""The functions that take a password after a user."""
+"""The functions that take a password after a user. All but `login` also take it alone."""
+_HEADER = re.compile(r"(?i)authorization|cookie|\w+(-\w+)+")
+_PLACEHOLDER = re.compile(r"(?i)missing|absent|unknown|unset|undefined|empty|not.?(found|set)")
 _CONNECTION_STRING = re.compile(r"(?i)\b(host|server|dbname|database|user|uid)=")
 _IDENTIFIER = re.compile(r"[\w.-]+")
 _STRING = re.compile(r""""((?:\\.|[^"\\\n])*)"|'((?:\\.|[^'\\\n])*)'|`([^`$]*)`""")
@@ -92,6 +97,12 @@ def _python_constants(source: str) -> Iterator[Setting]:
         if isinstance(node, ast.Constant) and _CONNECTION_STRING.search(_text_of(node)):
             start, end = position(node.lineno, node.col_offset), position(node.end_lineno, node.end_col_offset)
             yield from _passwords_of_connection(source[start:end], start)
+        for place, word in _places_of_command(node):
+            start, end = position(word.lineno, word.col_offset), position(word.end_lineno, word.end_col_offset)
+            setting = setting_within(source, start, end, (place.name,), _text_of(word))
+            if setting.replacement == HIDDEN:  # the literal has no escapes, so the rest of the word can stay
+                setting = setting._replace(start=setting.start + place.start, end=setting.start + place.end)
+            yield setting._replace(value=place.value)
         for name, value in _named_values(node):
             for path, string in _strings(value, name):
                 start = position(string.lineno, string.col_offset)
@@ -105,6 +116,15 @@ def _passwords_of_connection(literal: str, offset: int) -> Iterator[Setting]:
         if is_password_name(place.name) and literal.endswith("=", 0, place.start):
             value = re.split(r";\w[\w ]*=", place.value)[0]
             yield Setting((place.name,), value, offset + place.start, offset + place.start + len(value))
+
+
+def _places_of_command(node: ast.AST) -> Iterator[tuple[SecretPlace, ast.expr]]:
+    """Yield the secrets in the words of a command such as `["redis-cli", "-a", VALUE]`, each with its word."""
+    match node:
+        case ast.List(items) | ast.Tuple(items) | ast.Call(_, items):
+            words = [_text_of(item) or "$unknown" for item in items]
+            if words and not words[0].startswith("-") and any(word.startswith("-") for word in words):
+                yield from ((place, items[index]) for index, place in places_in_arguments(words) if place.is_literal)
 
 
 def _named_values(node: ast.AST) -> _NamedNodes:
@@ -128,16 +148,32 @@ def _named_values(node: ast.AST) -> _NamedNodes:
             for named, value in (left, right), (right, left):
                 if _may_be_compared_secret(_name_of(named), _text_of(value)):
                     yield (_name_of(named),), value
-        case ast.List(items):
-            yield from _values_of_options(items)
-        case ast.Call():
+        case ast.List(items) | ast.Tuple(items):
+            yield from _secrets_of_command(items)
+            yield from _values_of_pairs(node)
+        case ast.Call(_, arguments):
+            yield from _secrets_of_command(arguments)
             yield from _named_arguments(node)
 
 
-def _values_of_options(arguments: list[ast.expr]) -> _NamedNodes:
-    for option, value in pairwise(arguments):
-        if name := name_of_option(_text_of(option), _text_of(value)):
-            yield (name,), value
+def _secrets_of_command(arguments: list[ast.expr]) -> _NamedNodes:
+    """Yield the secrets in words such as `"--password", VALUE` or `"AUTH", VALUE`."""
+    words = [_text_of(argument) for argument in arguments]
+    for index, (option, value) in enumerate(pairwise(words), 1):
+        if name := name_of_option(option, value):
+            yield (name,), arguments[index]
+    is_list_of_commands = all(word.isalpha() and word.isupper() for word in words)
+    if "AUTH" in words[-3:-1] and not is_list_of_commands:
+        yield ("password",), arguments[-1]
+
+
+def _values_of_pairs(node: ast.List | ast.Tuple) -> _NamedNodes:
+    """Yield the values of `[("password", VALUE)]` and of a header. A lone `("password", "email")` is more likely two names."""
+    for pair in node, *node.elts:
+        match pair:
+            case ast.Tuple([name, value]) | ast.List([name, value]):
+                if pair is not node or _HEADER.fullmatch(_text_of(name)):
+                    yield (_text_of(name),), value
 
 
 def _assigned(target: ast.expr, value: ast.expr) -> _NamedNodes:
@@ -150,17 +186,27 @@ def _assigned(target: ast.expr, value: ast.expr) -> _NamedNodes:
 
 def _named_arguments(call: ast.Call) -> _NamedNodes:
     function = _name_of(call.func)
-    if (_TAKES_PASSWORD.search(function) and call.args) or (function in _LOGINS and call.args[1:]):
-        yield ("password",), call.args[-1]
+    has_only_user = len(call.args) == 1 and (
+        function == "login" or any("pass" in str(each.arg) for each in call.keywords)
+    )
+    is_auth_command = "command" in function.lower() and call.args[1:] and _name_of(call).lower() == "auth"
+    if call.args and (
+        _TAKES_PASSWORD.search(function) or is_auth_command or (function in _LOGINS and not has_only_user)
+    ):
+        after_user = call.args[1:] if "Credential" in function else []
+        yield from ((("password",), argument) for argument in after_user or call.args[-1:])
     elif _LOOKUP.search(function):
         options = [name for name in map(_text_of, call.args) if name.startswith("-")]
         name = options[-1] if options else _name_of(call)
         if _IDENTIFIER.fullmatch(name):
-            yield from (((name,), default) for default in _defaults(call) if _text_of(default) not in options)
+            yield from (((name,), default) for default in _defaults(call, (name,)) if _text_of(default) not in options)
 
 
-def _defaults(call: ast.Call) -> list[ast.expr]:
-    return [*call.args[1:2], *(keyword.value for keyword in call.keywords if keyword.arg in ("default", "fallback"))]
+def _defaults(call: ast.Call, path: KeyPath) -> list[ast.expr]:
+    """Return the defaults of a lookup. A word such as `missing` is no token, but it may be a password."""
+    defaults = [*call.args[1:2], *(each.value for each in call.keywords if each.arg in ("default", "fallback"))]
+    is_password = any(is_password_name(str(name)) for name in path)
+    return [default for default in defaults if is_password or not _PLACEHOLDER.fullmatch(_text_of(default))]
 
 
 def _strings(node: ast.expr, path: KeyPath) -> _NamedNodes:
@@ -189,7 +235,7 @@ def _strings(node: ast.expr, path: KeyPath) -> _NamedNodes:
         case ast.Call(function, arguments) if _DECODER.search(_name_of(function)):
             parts = [*arguments[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "default")]
         case ast.Call(function) if _LOOKUP.search(_name_of(function)) and not is_secret_name(_name_of(function)):
-            parts = _defaults(node)
+            parts = _defaults(node, path)
     for part in parts:
         yield from _strings(part, path)
 

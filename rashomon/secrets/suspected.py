@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from string import punctuation
 
-from rashomon.secrets.key_paths import describes, has_hint, names_in, suggests_credential
+from rashomon.secrets.key_paths import describes, has_hint, is_choice, names_in, suggests_credential
 from rashomon.secrets.known import MIN_SECRET_LENGTH
 from rashomon.secrets.names import RANDOM_WORD, VARIABLE, can_be_secret, is_password_name, is_secret_name, words_of
 from rashomon.secrets.redact import redact_known
@@ -75,8 +75,9 @@ def _suspected_settings(text: str, suffix: str, *, is_for_page: bool) -> Iterato
     lines = () if suffix in PARSED_SUFFIXES else _settings_of_lines(text)
     for setting in (*read_settings(text, suffix), *lines):
         *headings, name = names_in(setting.path) or [""]
-        is_below_credentials = any(map(suggests_credential, headings)) and not describes(name)
-        is_mentioned = is_for_page and has_hint(name) and not describes(name)
+        is_ordinary = describes(name) or is_choice(name, setting.value)
+        is_below_credentials = any(map(suggests_credential, headings)) and not is_ordinary
+        is_mentioned = is_for_page and has_hint(name) and not is_ordinary
         if is_below_credentials and not _ORDINARY_KEY.fullmatch(name):  # the key itself may be a token
             start = text.rfind(name, 0, setting.start)
             yield setting._replace(start=start if start >= 0 else setting.start, replacement=HIDDEN)

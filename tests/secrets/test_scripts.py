@@ -272,6 +272,8 @@ def test_the_secrets_of_yaml(text):
     "text",
     [
         "services: {auth: {image: 'auth:latest'}, db: {links: ['auth:signin']}}",
+        "http: {login: [{request: POST /login, save: {token: body.issued}}], refused: [{body: {token: expired}}]}",
+        "services: {db: {extra_hosts: {auth: 10.0.0.7}}, web: {extra_hosts: ['auth=host-gateway']}}",
         "faults: [kill: {trigger: {log: token granted}}]",
     ],
 )
