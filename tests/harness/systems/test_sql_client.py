@@ -231,6 +231,7 @@ def test_no_write_is_sent_to_a_standby():
     assert session.sent == ["read committed", "SELECT", "ROLLBACK"]
 
 
+@pytest.mark.slow
 def test_no_other_address_takes_the_place_of_the_replica(monkeypatch):
     psycopg = pytest.importorskip("psycopg")
     from rashomon.systems.postgresql_url import PostgreSQLSession
