@@ -9,7 +9,7 @@
     generated_keys.py the words and bytes that may be keys, although they have no name
     known.py          a set of known values, with their spellings
     redact.py         the secrets that this process knows, and the functions that hide them
-    log_search.py     redacts a block of a log, with `log_patterns.py`, `log_budget.py` and `private_keys.py`
+    log_search.py     redacts a block of a log, with `log_patterns.py`, `log_values.py`, `log_budget.py` and `private_keys.py`
     set_up.py         learns the secrets of a description and of the files that it names, and copies these files
     suspected.py      also hides the settings that only may be secret, for the files of a search
     variables.py      replaces the secrets in shell commands by variables

@@ -39,7 +39,7 @@ NAME_ENDS = [
         rb"key(?<=%bkey)[\d_.\x80-\xff-]{0,80}+" % _NAME_BYTES,
     )
 ]
-_LONE_KEY = re.compile(rb"KEY(?<!%bKEY)%b" % (_NAME_BYTES, _SIGN))
+LONE_KEY = re.compile(rb"KEY(?<!%bKEY)%b" % (_NAME_BYTES, _SIGN))
 """Matches the only name that is secret in capitals alone."""
 ONLY_NAMES = bytes(byte if re.match(_NAME_BYTES, bytes([byte])) else ord(" ") for byte in range(256))
 LOGIN = re.compile(
@@ -64,10 +64,11 @@ MARKERS = [
     )
 ]
 """The markers of the other places that have no name, in lower case."""
-_INTO = rb"into[^\S\n]++[^\s(]{1,200}+[^\S\n]*+\("
+_TABLE = rb"[^\S\n]++[^\s(]{1,200}+[^\S\n]*+\("
+_INTO = b"into" + _TABLE
 INSERT = re.compile(_INTO + rb"[^()\n]*(?:pass|phrase|pw|pin)")
 """The marker of an `INSERT` with a column that resembles a password, such as `passenger`."""
-COLUMNS = re.compile(_INTO + rb"(?=([^()\n]*+))", re.IGNORECASE)
+COLUMNS = re.compile(rb"[Ii][Nn][Tt][Oo]%b(?=([^()\n]*+))" % _TABLE)
 SCRIPT_MARKERS = [re.compile(marker.encode()) for marker in PASSWORD_MARKERS]
 _NAME_KEYS = (rb"(?<![^\s,])user=", rb"(?<![^\s,])db=", b'"user":"', b'"user": "', b'"dbname":"', b'"dbname": "')
 """What precedes the names of the user and the database in each line of a database's log."""
@@ -75,19 +76,19 @@ NEEDS_PARSING = re.compile(rb"[Aa][Uu][Tt][Hh]2|\$\{?\d|_variables: \{")
 """Matches a line for which its shape cannot stand: a digit matters, as in the parameter `$2`, or names follow secret keys."""
 _NO_LETTERS = bytes(byte for byte in range(256) if not bytes([byte]).islower())
 _FIRST_WORD = re.compile(rb"_?([a-z]*)")
-LEAD_IN = re.compile(rb"""(?:://|(?<![\w.-]))(?:[\w.-]+["']? ?[=:] ?["']?(?:Bearer |Basic )?|Bearer )\Z""")
+LEAD_IN = re.compile(rb"""(?:://:|(?:://|(?<![\w.-]))(?:[\w.-]+["']? ?[=:] ?["']?(?:Bearer |Basic )?|Bearer ))\Z""")
 """Matches the name and the sign before a secret, or the user in a URL."""
 
 
 def searched_form(block: bytes) -> bytes:
     """Return the text of the same length to which the patterns apply, except for `BEARER`."""
-    return _LONE_KEY.sub(b"pwd", block).lower()
+    return LONE_KEY.sub(b"pwd", block).lower()
 
 
 def possible_in(lowered: bytes, searched: Sequence[re.Pattern[bytes]]) -> list[re.Pattern[bytes]]:
     """Return the patterns whose first word is among the letters of a block, which are faster to search than the block."""
     letters = lowered.translate(None, _NO_LETTERS)
-    word_by_pattern = {pattern: _FIRST_WORD.findall(pattern.pattern)[0] for pattern in searched}
+    word_by_pattern = {pattern: _FIRST_WORD.split(pattern.pattern, 1)[1] for pattern in searched}
     present = {word for word in set(word_by_pattern.values()) if word in letters}
     return [pattern for pattern, word in word_by_pattern.items() if word in present]
 
@@ -119,9 +120,9 @@ def unless_name(word: bytes) -> re.Pattern[bytes]:
     return re.compile(rb"%b(?![A-Za-z])%b(?:%b|(?=[^$\n]{0,200}+\$\{?(?:user|db)))" % (word, in_login, after_key))
 
 
-def after_marker(word: bytes, marker: re.Pattern[bytes]) -> re.Pattern[bytes]:
-    """Return a pattern for a password such as `postgres` that closely follows one of the `SCRIPT_MARKERS`."""
+def after_marker(words: Iterable[bytes], marker: re.Pattern[bytes]) -> re.Pattern[bytes]:
+    """Return a pattern for the passwords such as `postgres` that closely follow one of the `SCRIPT_MARKERS`."""
     return re.compile(
-        rb"""%b(?:[\w-]{0,20}+[ =,"']{0,4}+)??(?:[\w.-]{1,40}+[ :/]["']?)??%b\b"""
-        % (marker.pattern, re.escape(word.lower()))
+        rb"""%b(?:[\w-]{0,20}+[ =,"']{0,4}+)??(?:[\w.-]{1,40}+[ :/]["']?)??(?:%b)\b"""
+        % (marker.pattern, b"|".join(re.escape(word.lower()) for word in words))
     )

@@ -1,30 +1,39 @@
 """Redacts the blocks of a log, in a time that is proportional to their size.
 
 Most secrets are certain from their name and value, and those of a frequent name are replaced all at once. The few other lines
-that may have a secret are parsed. Once the `LogBudget` is spent, a line is instead hidden from its first possible secret on.
+that may have a secret are parsed, as far as the `LogBudget` allows.
 """
 
 from __future__ import annotations
 
 import re
+from bisect import bisect
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
-from itertools import chain, islice
+from itertools import accumulate, chain, islice
 
 from rashomon.secrets import log_patterns as patterns
-from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, as_whole_word, spellings
-from rashomon.secrets.log_budget import LOOKUP, MATCH, SETTING, LogBudget, cost_of_parsing
+from rashomon.secrets.known import KnownSecrets
+from rashomon.secrets.log_budget import (
+    LOOKUP,
+    MATCH,
+    REPLACEMENT,
+    SETTING,
+    STEP,
+    LogBudget,
+    OverBudget,
+    cost_of_parsing,
+    cost_of_scan,
+)
+from rashomon.secrets.log_values import encoded, known_values
 from rashomon.secrets.names import can_be_secret, is_password_name
-from rashomon.secrets.text import HIDDEN, has_secret_name, merged, named_places, occurrences
+from rashomon.secrets.private_keys import without_private_keys
+from rashomon.secrets.text import HIDDEN, has_secret_name, merged, named_places, replaced
 
 _HIDDEN = HIDDEN.encode()
-_NOT_IN_A_LOG = re.compile(r"[\ud800-\udc7f\udd00-\udfff]")
-"""The surrogates that JSON can spell, but that stand for no byte."""
-_SEPARATOR = re.compile(rb"""[\s"'&@]""")
-_MIN_LONG_TOKEN = 16
-_PIECE_BYTES = 7
+_MIN_MEAN_LINE_BYTES = 8
 _MAX_FEW_SHAPES = 200
 """With more, searching the distinct shapes of a block first may cost more than it saves."""
 _SAMPLE_BYTES = 2048
@@ -51,6 +60,8 @@ class _Found:
     """The lines that may have an ordinary word as a password."""
     skipped: list[_Pattern] = field(default_factory=list)
     """The patterns whose matches the budget has not covered."""
+    script_markers: list[_Pattern] = field(default_factory=list, compare=False)
+    """The `SCRIPT_MARKERS` that the block may have."""
 
 
 class LogSearch:
@@ -59,16 +70,8 @@ class LogSearch:
     def __init__(self, known: KnownSecrets, issued: Collection[str], redact_line: Callable[[bytes], bytes]) -> None:
         self._redact_line = redact_line
         self._budget = LogBudget()
-        distinctive = known.values - known.indistinct_values
-        values = spellings(distinctive).union((value.strip("\n") for value in distinctive), issued) - {""}
-        short = {value for value in values if len(value) < MIN_SECRET_LENGTH}
-        long_tokens = {token for token in issued if len(token) >= _MIN_LONG_TOKEN and "\n" not in token}
-        self._tokens = _TokenIndex(_encoded(long_tokens))
-        self._values = _encoded(value for value in values - short - long_tokens if "\n" not in value)
-        self._values.sort(key=len, reverse=True)
-        self._short_values = [re.compile(pattern) for pattern in _encoded(map(as_whole_word, sorted(short)))]
-
-        self._ordinary = sorted(_encoded(known.indistinct_values))
+        self._values = known_values(known, frozenset(issued))
+        self._ordinary = sorted(encoded(known.indistinct_values))
         self._ordinary_words = [patterns.unless_name(word) for word in self._ordinary]
         digits = bytes(set(b"0123456789").difference(b"".join(self._ordinary)))
         self._same_digits = bytes.maketrans(digits, digits[-1:] * len(digits))
@@ -81,18 +84,23 @@ class LogSearch:
     def redact(self, block: bytes) -> bytes:
         """Return a block without its secrets. It keeps its number of lines."""
         self._budget.add_block(len(block))
-        block, known_spans = self._known_secrets(self._without_frequent_secrets(block))
+        return self._within_budget(block)
+
+    def _within_budget(self, block: bytes) -> bytes:
+        try:
+            return self._without_secrets(without_private_keys(block, self._budget))
+        except OverBudget:
+            last_line = block.rfind(b"\n", 0, -1) + 1
+            if 0 < last_line < len(block) // 2:  # a huge line ends its block, and is the likely cause
+                return self._within_budget(block[:last_line]) + _all_hidden(block[last_line:])
+            return _all_hidden(block)
+
+    def _without_secrets(self, block: bytes) -> bytes:
+        block, known_spans = self._values.find(self._without_frequent_secrets(block), self._budget)
         found = self._places(block) if self._may_have_places(block) else _Found()
-        edits = self._edit_lines(block, found)
-        edits += ((start, end, _HIDDEN) for start, end in merged([*known_spans, *found.spans]))
-        parts: list[bytes] = []
-        copied = 0
-        for start, end, replacement in sorted(edits, key=lambda edit: edit[0]):
-            if start >= copied:  # a parsed line replaces the spans within it
-                parts += block[copied:start], replacement
-                copied = end
-        parts.append(block[copied:])
-        return self._without_line_ends(b"".join(parts), found.skipped)
+        parsed = self._parsed_lines(block, found)
+        hidden = dict.fromkeys(merged([*known_spans, *found.spans]), _HIDDEN)
+        return self._without_line_ends(replaced(block, hidden | parsed), found.skipped)
 
     def _without_frequent_secrets(self, block: bytes) -> bytes:
         """Hide the values after each name that repeatedly precedes a secret in the first lines of a large block."""
@@ -107,37 +115,18 @@ class LogSearch:
         for lead_in, count in counts.most_common(_MAX_LEAD_INS - len(self._pattern_by_lead_in)):
             if count > 1:
                 self._pattern_by_lead_in[lead_in] = patterns.value_after(lead_in)
-        for value in filter(_SEPARATOR.search, self._values):  # otherwise only its first word would be hidden
-            block = block.replace(value, _HIDDEN)
+        block = self._values.without_phrases(block)  # otherwise only their first word would be hidden
         for lead_in, pattern in self._pattern_by_lead_in.items():
-            block = pattern.sub(lead_in + _HIDDEN, block)
+            if self._budget.spare(cost_of_scan(pattern, block, REPLACEMENT)):
+                block = pattern.sub(lead_in + _HIDDEN, block)
         return block
-
-    def _matches(self, searched: Sequence[_Pattern], text: bytes, cost: int) -> list[re.Match[bytes]] | None:
-        """Return the matches of all patterns, or None if the budget does not cover the `cost` of each."""
-        return self._affordable(chain.from_iterable(pattern.finditer(text) for pattern in searched), cost)
-
-    def _affordable(self, matches: Iterable[re.Match[bytes]], cost: int) -> list[re.Match[bytes]] | None:
-        affordable = list(islice(matches, self._budget.remaining // cost + 1))
-        return affordable if self._budget.spend(len(affordable) * cost) else None
-
-    def _known_secrets(self, block: bytes) -> tuple[bytes, list[_Span]]:
-        """Return a block and the spans of the known secrets in it. If they are too many, they are replaced at once."""
-        count_by_value = {value: block.count(value) for value in self._values if value in block}
-        short = self._matches(self._short_values, block, LOOKUP)
-        if short is not None and self._budget.spend(sum(count_by_value.values()) * LOOKUP):
-            spans = [*occurrences(count_by_value, block), *(match.span() for match in short)]
-            return block, [*spans, *self._tokens.spans(block)]
-        for value in count_by_value:
-            block = block.replace(value, _HIDDEN)
-        for pattern in self._short_values:
-            block = pattern.sub(_HIDDEN, block)
-        return block, list(self._tokens.spans(block))
 
     def _may_have_places(self, block: bytes) -> bool:
         """Return False for a block whose lines have only a few shapes, none of which has the place of a secret."""
         first_shapes = self._shape(block[: 4 * _SAMPLE_BYTES]).split(b"\n")
         if len(set(first_shapes)) > len(first_shapes) // 2:
+            return True
+        if block.count(b"\n") > len(block) // _MIN_MEAN_LINE_BYTES:
             return True
         shapes = set(self._shape(block).split(b"\n"))
         if len(shapes) > _MAX_FEW_SHAPES or sum(map(len, shapes)) > len(block) // 8:
@@ -148,15 +137,22 @@ class LogSearch:
         """Return a line with all its digits made equal. Most lines of a log differ only in their times and numbers."""
         return line.translate(self._same_digits)
 
+    def _searched_form(self, block: bytes) -> bytes:
+        self._budget.require(cost_of_scan(patterns.LONE_KEY, block, REPLACEMENT))
+        return patterns.searched_form(block)
+
     def _places(self, block: bytes) -> _Found:
         found = _Found()
-        lowered = patterns.searched_form(block)
-
-        possible = patterns.possible_in(lowered, [*patterns.NAME_ENDS, *patterns.MARKERS, patterns.INSERT])
+        lowered = self._searched_form(block)
+        script_markers = patterns.SCRIPT_MARKERS if any(word in block for word in self._ordinary) else []
+        possible = patterns.possible_in(
+            lowered, [*patterns.NAME_ENDS, *patterns.MARKERS, patterns.INSERT, *script_markers]
+        )
+        found.script_markers = [marker for marker in script_markers if marker in possible]
 
         def matches(searched: Sequence[_Pattern]) -> Iterator[re.Match[bytes]]:
             for pattern in searched:
-                affordable = self._matches([pattern], lowered, MATCH)
+                affordable = self._budget.matches([pattern], lowered, MATCH)
                 if affordable is None:
                     found.skipped.append(pattern)
                 yield from affordable or ()
@@ -169,19 +165,22 @@ class LogSearch:
         ends = self._name_ends(block, lowered, [end for end in patterns.NAME_ENDS if end in possible], found)
         self._add_named_secrets(block, lowered, ends, found)
         markers = [marker for marker in patterns.MARKERS if marker in possible]
-        if patterns.INSERT in possible and patterns.INSERT.search(lowered):
+        if patterns.INSERT in possible and any(self._budget.scan([patterns.INSERT], lowered)):
+            self._budget.require(cost_of_scan(patterns.INSERT, lowered, REPLACEMENT))
             markers += self._insert_markers(block)
         found.unclear += (marker.start() for marker in matches(markers))
         self._add_bearer_tokens(block, found)
-        self._add_scripts(block, lowered, found)
+        if found.script_markers:
+            self._add_scripts(block, lowered, found)
         return found
 
     def _insert_markers(self, block: bytes) -> list[_Pattern]:
         """Return the marker of the statements that insert a password. Each list of columns is examined only once."""
-        column_lists = sorted(set(patterns.COLUMNS.findall(block)))
-        if not self._budget.spend(sum(cost_of_parsing(len(columns), is_script=False) for columns in column_lists)):
+        column_lists = set(patterns.COLUMNS.findall(block))
+        size = sum(map(len, column_lists))
+        if not self._budget.spend(len(column_lists) * SETTING + size * STEP):
             return [patterns.INSERT]
-        with_password = [columns for columns in column_lists if _has_password_column(columns)]
+        with_password = [columns for columns in sorted(column_lists) if _has_password_column(columns)]
         return [patterns.insert_into(with_password)] if with_password else []
 
     def _name_ends(
@@ -191,13 +190,13 @@ class LogSearch:
         masked = self._masked(block) if searched and self._mask_by_harmless_setting else lowered
         ends: list[re.Match[bytes]] = []
         for pattern in searched:
-            matches = pattern.finditer(masked)
+            matches = self._budget.scan([pattern], masked)
             while len(first := list(islice(matches, _SAMPLED_NAMES))) == _SAMPLED_NAMES and self._learn_harmless(
                 block, first
             ):
                 masked = self._masked(block)
                 matches = pattern.finditer(masked)
-            affordable = self._affordable(chain(first, matches), MATCH)
+            affordable = self._budget.affordable(chain(first, matches), MATCH)
             if affordable is None:
                 found.skipped.append(pattern)
             ends += affordable or ()
@@ -234,7 +233,7 @@ class LogSearch:
         block = self._shape(block)
         for setting, mask in self._mask_by_harmless_setting.items():
             block = block.replace(setting, mask)
-        return patterns.searched_form(block)
+        return self._searched_form(block)
 
     def _add_named_secrets(self, block: bytes, lowered: bytes, ends: list[re.Match[bytes]], found: _Found) -> None:
         names = block.translate(patterns.ONLY_NAMES) if ends else b""
@@ -265,12 +264,12 @@ class LogSearch:
         text = setting.decode("utf-8", "surrogateescape")
         place = next(named_places(text, is_prose=True), None)
         if place and place.is_literal:
-            before, value = map(len, _encoded([text[: place.start], place.value]))
+            before, value = map(len, encoded([text[: place.start], place.value]))
             return before, before + value
         return False
 
     def _add_bearer_tokens(self, block: bytes, found: _Found) -> None:
-        tokens = self._matches([patterns.BEARER], block, LOOKUP)
+        tokens = self._budget.matches([patterns.BEARER], block, LOOKUP)
         if tokens is None:
             found.skipped.append(re.compile(b"bearer "))
         for token in tokens or ():
@@ -278,25 +277,23 @@ class LogSearch:
                 found.spans.append(token.span(2))
 
     def _add_scripts(self, block: bytes, lowered: bytes, found: _Found) -> None:
-        if not any(word.search(block) for word in self._ordinary_words):
-            return
-        words = self._matches(self._ordinary_words, block, MATCH)
-        markers = None if words is None else self._matches(patterns.SCRIPT_MARKERS, lowered, LOOKUP)
+        words = self._budget.matches(self._ordinary_words, block, MATCH)
+        starts = list(_first_by_line(block, (word.start() for word in words or ())))
+        lines = [lowered[start : lowered.find(b"\n", start) + 1 or len(block)] for start in starts]
+        markers = self._budget.matches(found.script_markers, b"\n".join([b"", *lines]), LOOKUP)
         if markers is None or words is None:
-            self._skip_scripts(lowered, found)
+            self._skip_scripts(found)
         else:
-            with_word = _first_by_line(block, (word.start() for word in words))
-            found.scripts = with_word.keys() & _first_by_line(block, (marker.start() for marker in markers))
+            ends = list(accumulate(len(line) + 1 for line in lines))
+            found.scripts = {starts[bisect(ends, marker.start())] for marker in markers}
 
-    def _skip_scripts(self, lowered: bytes, found: _Found) -> None:
-        words = [word for word in self._ordinary if word.lower() in lowered]
-        markers = patterns.possible_in(lowered, patterns.SCRIPT_MARKERS)
-        found.skipped += (patterns.after_marker(word, marker) for word in words for marker in markers)
+    def _skip_scripts(self, found: _Found) -> None:
+        found.skipped += (patterns.after_marker(self._ordinary, marker) for marker in found.script_markers)
 
-    def _edit_lines(self, block: bytes, found: _Found) -> list[tuple[int, int, bytes]]:
+    def _parsed_lines(self, block: bytes, found: _Found) -> dict[_Span, bytes]:
         """Return the replacements of the lines that are parsed, and add the ends of the other unclear lines to the spans."""
         unclear_by_line = _first_by_line(block, found.unclear)
-        edits = []
+        parsed_by_span = {}
         shapes = set()
         has_unparsed_script = False
         for start in sorted(found.scripts.union(unclear_by_line)):
@@ -308,14 +305,14 @@ class LogSearch:
                 continue
             shapes.add(shape)
             if (parsed := self._parse(line)) is not None:
-                edits.append((start, end, parsed))
+                parsed_by_span[start, end] = parsed
                 continue
             has_unparsed_script |= start in found.scripts
             if start in unclear_by_line:
                 found.spans.append((unclear_by_line[start], end - line.endswith(b"\n")))
         if has_unparsed_script:
-            self._skip_scripts(block.lower(), found)
-        return edits
+            self._skip_scripts(found)
+        return parsed_by_span
 
     def _parse(self, line: bytes) -> bytes | None:
         """Return a redacted line, or None if the budget does not cover it."""
@@ -326,44 +323,25 @@ class LogSearch:
         """Hide each line from the first match of a pattern on."""
         if not skipped:
             return block
+        self._budget.require(block.count(b"\n") * REPLACEMENT)
         has_only_names = self._mask_by_harmless_setting and all(pattern in patterns.NAME_ENDS for pattern in skipped)
-        remaining = self._masked(block) if has_only_names else patterns.searched_form(block)
+        remaining = self._masked(block) if has_only_names else self._searched_form(block)
         for pattern in dict.fromkeys(skipped):
+            self._budget.require(cost_of_scan(pattern, remaining))
             remaining = re.sub(pattern.pattern + b".*", b"", remaining)
+        if len(remaining) == len(block):
+            return block
         lengths = map(len, remaining.split(b"\n"))
         lines = zip(block.split(b"\n"), lengths, strict=True)
         return b"\n".join([line if len(line) == length else line[:length] + _HIDDEN for line, length in lines])
 
 
-class _TokenIndex:
-    """Finds thousands of long tokens, by looking up short pieces of those words of a block that could contain one."""
-
-    def __init__(self, tokens: Sequence[bytes]) -> None:
-        alphabet = set(b"".join(tokens))
-        self._only_token_bytes = bytes(ord("x" if byte in alphabet else " ") for byte in range(256))
-        self._min_length = min(map(len, tokens), default=0)
-        self._step = min(self._min_length, 2 * _MIN_LONG_TOKEN) - _PIECE_BYTES + 1
-        self._tokens_by_piece: dict[bytes, list[tuple[int, bytes]]] = {}
-        for token in tokens:
-            for offset in range(self._step):
-                self._tokens_by_piece.setdefault(token[offset : offset + _PIECE_BYTES], []).append((offset, token))
-
-    def spans(self, block: bytes) -> Iterator[_Span]:
-        if not self._tokens_by_piece:
-            return
-        for word in re.finditer(b"x" * self._min_length + b"+", block.translate(self._only_token_bytes)):
-            for position in range(word.start() + self._step - 1, word.end(), self._step):
-                for offset, token in self._tokens_by_piece.get(block[position : position + _PIECE_BYTES], ()):
-                    if block.startswith(token, position - offset):
-                        yield position - offset, position - offset + len(token)
+def _all_hidden(lines: bytes) -> bytes:
+    return (_HIDDEN + b"\n") * lines.count(b"\n") + (b"" if lines.endswith(b"\n") else _HIDDEN)
 
 
 def _has_password_column(columns: bytes) -> bool:
     return any(map(is_password_name, re.findall(r"\w+", columns.decode("utf-8", "surrogateescape"))))
-
-
-def _encoded(texts: Iterable[str]) -> list[bytes]:
-    return [_NOT_IN_A_LOG.sub("?", text).encode("utf-8", "surrogateescape") for text in texts]
 
 
 def _first_by_line(block: bytes, positions: Iterable[int]) -> dict[int, int]:

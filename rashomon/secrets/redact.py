@@ -19,7 +19,7 @@ from typing import IO, BinaryIO, NamedTuple
 from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, spellings
 from rashomon.secrets.log_search import LogSearch
 from rashomon.secrets.names import can_be_secret, is_secret_name
-from rashomon.secrets.private_keys import rest_of_key, without_private_keys
+from rashomon.secrets.private_keys import rest_of_key
 from rashomon.secrets.text import HIDDEN, hide_spans, occurrences, places_in_text
 
 _MALFORMED_URL = re.compile(
@@ -238,7 +238,7 @@ def redact_lines(lines: Sequence[bytes]) -> list[bytes]:
 
 def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
     search = LogSearch(known_secrets(), learned_secrets().issued, _redact_line)
-    return (search.redact(without_private_keys(block)) for block in blocks)
+    return map(search.redact, blocks)
 
 
 def _redact_line(line: bytes) -> bytes:

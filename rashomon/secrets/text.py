@@ -190,22 +190,23 @@ def merged(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     return result
 
 
-def replaced(text: str, replacement_by_span: Mapping[tuple[int, int], str]) -> str:
+def replaced(text: AnyStr, replacement_by_span: Mapping[tuple[int, int], AnyStr]) -> AnyStr:
     """Apply the replacements, apart from those within a longer one."""
-    parts: list[str] = []
+    parts: list[AnyStr] = []
     position = 0
     for start, end in sorted(replacement_by_span, key=lambda span: (span[0], -span[1])):
         if end > position:
             parts += [text[position:start], replacement_by_span[start, end]]
             position = end
-    return "".join([*parts, text[position:]])
+    return text[:0].join([*parts, text[position:]])
 
 
-def hide_spans(text: str, spans: Iterable[tuple[int, int]]) -> str:
+def hide_spans(text: AnyStr, spans: Iterable[tuple[int, int]]) -> AnyStr:
     """Replace parts of a text, which may overlap, with `***`."""
-    parts: list[str] = []
+    hidden = HIDDEN if isinstance(text, str) else HIDDEN.encode()
+    parts: list[AnyStr] = []
     position = 0
     for start, end in merged(spans):
         parts.append(text[position:start])
         position = end
-    return HIDDEN.join([*parts, text[position:]])
+    return hidden.join([*parts, text[position:]])

@@ -334,3 +334,49 @@ def test_an_ordinary_word_is_hidden_in_its_place_in_a_large_log(tmp_path, line):
     *copy, last = copy_of("\n".join([*lines, line]), tmp_path).split("\n")
     assert copy == lines
     assert "postgres" not in last
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("unit", ["pass", "pw", "@::::", "KEY="], ids=["pass", "pw", "colons", "signs"])
+def test_a_huge_line_that_is_too_costly_to_search_is_hidden_alone(tmp_path, unit):
+    log = f"ready\npassword=walrus7\n{unit * 2**19} pw=walrus7\nstopped\n"
+    assert copy_of(log, tmp_path) == "ready\npassword=***\n***\nstopped\n"
+
+
+@pytest.mark.slow
+def test_a_log_that_is_too_costly_to_search_keeps_its_number_of_lines(tmp_path):
+    chance = random.Random(3)
+    lines = [f"{'pass' * 30} {chance.randbytes(4).hex()} pw=walrus7" for _ in range(3000)]
+    copy = copy_of("\n".join(lines), tmp_path)
+    assert copy.count("\n") == len(lines) - 1
+    assert "walrus" not in copy
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "line",
+    [
+        "{0} passed",
+        '{{"key":"{0}"}}',
+        "12:00:01 ann@n1 from fe80::1:{0} mac 02:42:ac:11:00:02 postgres",
+        " {0} | postgres | UTF8\n" + "-" * 80,
+        "\tat org.springframework.security.authentication.UsernamePasswordAuthenticationFilter.f{0}(Filter.java:1)",
+    ],
+    ids=["result", "short", "addresses", "table", "stack trace"],
+)
+def test_a_large_log_that_often_resembles_secrets_is_within_the_budget(tmp_path, line):
+    learn_secrets(["postgres"])
+    chance = random.Random(3)
+    lines = [line.format(chance.randbytes(4).hex()) for _ in range(2**21 // len(line))]
+    assert set(copy_of("\n".join(lines), tmp_path).split("\n")) == set("\n".join(lines).split("\n"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [50, 6000])
+def test_each_of_many_known_secrets_is_hidden_at_any_position(tmp_path, count):
+    chance = random.Random(3)
+    values = [chance.randbytes(20).hex()[:length] + "z" for length in range(5, 40) for _ in range(3)]
+    learn_issued(values)
+    lines = [(f"{'.' * chance.randrange(8)} read {{}} ok", chance.choice(values)) for _ in range(count)]
+    copy = copy_of("\n".join(line.format(value) for line, value in lines), tmp_path)
+    assert copy.split("\n") == [line.format("***") for line, _ in lines]
