@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import dropwhile
 
 from rashomon.secrets.names import is_about_a_secret, is_any_key_name, is_password_name, is_secret_name, words_of
 
@@ -15,9 +16,10 @@ NAME_KEY = r"(?i:user(?:name)?|role|db(?:name)?|database|image|host(?:name)?|nam
 """Matches a key whose value is the name of something."""
 
 _OWN_PROSE = re.compile(
-    r"(http|command)/(refused|.+/(save|acknowledged|refused|missing))|(.+/)?(faults|nemesis)(/.+)?/trigger"
+    r"(http|command)/(refused/\d|((operations|flows)/.+|(setup|login)/\d+)/(save|acknowledged|refused|missing)/)"
+    r"|(.+/)?(faults|nemesis)(/.+)?/trigger/"
 )
-"""Matches the paths at which Rashomon's own files have the `PROSE_KEYS`. Elsewhere, `save` may have a password below it."""
+"""Matches the start of the paths at which Rashomon's own files have the `PROSE_KEYS`. Elsewhere, `save` may hold a password."""
 _LISTS_OF_HOSTS = ("links", "external_links", "extra_hosts")
 """The keys of a Compose service with values such as `auth:ALIAS`, in which `auth` is a host."""
 _KEYS_OF_NAMED_PARTS = ("services", "depends_on", "volumes", "networks", "configs")
@@ -53,7 +55,9 @@ def names_in(path: KeyPath) -> list[str]:
     keys = [key for key in path if isinstance(key, str)]
     parents = zip(["", *keys], keys[:-1], strict=False)
     names = [key for parent, key in parents if parent not in _KEYS_OF_NAMED_PARTS] + keys[-1:]
-    return names[:-1] if len(names) > 1 and _WRAPPER.fullmatch(names[-1]) else names
+    if len(names) < 2 or (names[-1] == "default" and holds_accounts(names[-2])):  # the user `default` of Redis
+        return names
+    return names[:-1] if _WRAPPER.fullmatch(names[-1]) else names
 
 
 def is_prose(path: KeyPath, value: str) -> bool:
@@ -61,7 +65,8 @@ def is_prose(path: KeyPath, value: str) -> bool:
     keys = [key for key in path if isinstance(key, str)]
     parent, name = ["", "", *keys][-2:]
     is_host = parent == "extra_hosts" or (name in _LISTS_OF_HOSTS and re.fullmatch(r"[\w.-]+[:=][\w.:${}-]+", value))
-    is_own = any(key in PROSE_KEYS and _OWN_PROSE.fullmatch("/".join(keys[:end])) for end, key in enumerate(keys, 1))
+    in_document = dropwhile(lambda key: isinstance(key, int), path)  # a file is a list of documents
+    is_own = _OWN_PROSE.match("".join(f"{key}/" for key in in_document)) is not None
     return bool(is_host) or is_own or name in ("description", "record_name")
 
 

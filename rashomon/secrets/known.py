@@ -23,6 +23,17 @@ PASSWORD_MARKERS = (
 )  # fmt: skip
 _MAY_MARK_PASSWORD = re.compile("|".join(PASSWORD_MARKERS), re.IGNORECASE)
 """Saves the parsing of most lines of a log, which may all have a password such as `postgres` as a name."""
+BETWEEN_WORDS = r"""(?:\\?["'],? ?b?\\?["']|\\r\\n\$\d+\\r\\n)"""
+"""Matches what separates the quoted words of a logged command, or its words in the protocol of Redis."""
+_LOGGED_PASSWORD = re.compile(
+    rf"(?:auth2?|requirepass|auth-pass)(?=(?:{BETWEEN_WORDS}([\w.-]+))(?:{BETWEEN_WORDS}([\w.-]+))?)"
+    r"""|\bauth(?= (?:default )?([\w-]+))|(?<=["'])>(?=([\w.-]+)\\?["'])""",
+    re.IGNORECASE,
+)
+"""Matches a command as Redis's MONITOR, a client or the protocol spells it. Its groups may be the password.
+
+It only finds passwords that are known already, because `"auth" "billing"` may be any list.
+"""
 
 
 @dataclass(frozen=True)
@@ -65,6 +76,9 @@ class KnownSecrets:
         if any(value in text for value in self.indistinct_values) and _MAY_MARK_PASSWORD.search(text):
             places = places_in_script(text)
             yield from ((place.start, place.end) for place in places if place.value in self.indistinct_values)
+            for command in _LOGGED_PASSWORD.finditer(text):
+                words = enumerate(command.groups(), 1)
+                yield from (command.span(group) for group, word in words if word in self.indistinct_values)
 
     def fragments(self, text: str) -> Iterator[tuple[int, int]]:
         """Yield the parts of secrets that remain where a text has been shortened."""

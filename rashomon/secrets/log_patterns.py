@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from rashomon.secrets.known import PASSWORD_MARKERS
+from rashomon.secrets.known import BETWEEN_WORDS, PASSWORD_MARKERS
 from rashomon.secrets.names import NAME_ENDINGS, NAME_PARTS, WORD_WITHOUT_SECRET
 from rashomon.secrets.text import AFTER_BEARER, AFTER_COUNTER_NAME, NODE_NAME
 
@@ -122,7 +122,8 @@ def unless_name(word: bytes) -> re.Pattern[bytes]:
 
 def after_marker(words: Iterable[bytes], marker: re.Pattern[bytes]) -> re.Pattern[bytes]:
     """Return a pattern for the passwords such as `postgres` that closely follow one of the `SCRIPT_MARKERS`."""
+    between = BETWEEN_WORDS.encode()
     return re.compile(
-        rb"""%b(?:[\w-]{0,20}+[ =,"']{0,4}+)??(?:[\w.-]{1,40}+[ :/]["']?)??(?:%b)\b"""
-        % (marker.pattern, b"|".join(re.escape(word.lower()) for word in words))
+        rb"""%b(?:[\w-]{0,20}+(?:%b|[ =,"']{0,4}+))??(?:[\w.-]{1,40}+(?:[ :/]["']?|%b))??(?:%b)\b"""
+        % (marker.pattern, between, between, b"|".join(re.escape(word.lower()) for word in words))
     )

@@ -11,7 +11,9 @@ NAME_ENDINGS = (
     "key", "bearer",
 )  # fmt: skip
 """Every secret name contains one of the parts or has one of the endings, so a text without them has no such name."""
-BEFORE_DEFAULT = r"(?::?[-=]|(?<!env):(?![+?\s$(]|\d{1,2}[:}]))"
+EXPANSION = r"(?:\+|\d{1,2}\}|(?:\d*|[a-z]):-?\d+\})"
+"""Matches what follows the colon in `${NAME:+WORD}`, `${NAME:4}` and `${NAME:0:4}`, which is no value of the variable."""
+BEFORE_DEFAULT = rf"(?::?[-=]|(?<!env):(?![?\s$(]|\d{{1,2}}:|{EXPANSION}))"
 """Matches the sign in `${NAME:-VALUE}` and in Spring's `${NAME:VALUE}`, but not in `${NAME:0:4}` or `${env:NAME}`."""
 VARIABLE = re.compile(
     rf"\$(?:([A-Za-z_]\w*)|\{{(?:env:)?([\w.]+)(?::?\?[^}}]*|{BEFORE_DEFAULT}(?P<default>[^}}]*))?\}})"

@@ -225,20 +225,24 @@ def copy_redacted(source: Path, target: Path, max_bytes: int | None = None) -> N
     """
     with source.open("rb") as log, target.open("wb") as copy:
         size = os.fstat(log.fileno()).st_size
-        is_too_long = max_bytes is not None and size > max_bytes
-        blocks = [without_middle(log, size, max_bytes or 0)] if is_too_long else _blocks_until(log, size)
-        copy.writelines(_redact_blocks(blocks))
+        if max_bytes is not None and size > max_bytes:
+            copy.write(_redact_text(without_middle(log, size, max_bytes)))
+        else:
+            copy.writelines(_redact_blocks(log, size))
 
 
 def redact_lines(lines: Sequence[bytes]) -> list[bytes]:
     """Return the lines of a log without their secrets. They have no line breaks."""
-    log = b"\n".join(lines)
-    return b"".join(_redact_blocks(_blocks_until(BytesIO(log), len(log)))).split(b"\n") if lines else []
+    return _redact_text(b"\n".join(lines)).split(b"\n") if lines else []
 
 
-def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
+def _redact_text(log: bytes) -> bytes:
+    return b"".join(_redact_blocks(BytesIO(log), len(log)))
+
+
+def _redact_blocks(log: BinaryIO, size: int) -> Iterator[bytes]:
     search = LogSearch(known_secrets(), learned_secrets().issued, _redact_line)
-    return map(search.redact, blocks)
+    return map(search.redact, _blocks_until(log, size))
 
 
 def _redact_line(line: bytes) -> bytes:

@@ -34,7 +34,14 @@ from rashomon.secrets.redact import (
     learn_variable_names,
     redact_known,
 )
-from rashomon.secrets.settings import CONFIGURATION, Setting, UnreadableSettings, hide_settings, read_settings
+from rashomon.secrets.settings import (
+    CONFIGURATION,
+    Setting,
+    UnreadableSettings,
+    hide_settings,
+    read_settings,
+    with_quoted_asterisks,
+)
 from rashomon.secrets.source_code import read_constants, without_identifiers
 from rashomon.secrets.text import SecretPlace, hide_spans, merged, places_in_text
 
@@ -106,7 +113,7 @@ def copy_without_secrets(source: Path, target: Path) -> None:
     """
     text = without_secrets(source)
     if CONFIGURATION.fullmatch(source.suffix):
-        text = _without_keys(text, source.suffix)
+        text = with_quoted_asterisks(_without_keys(text, source.suffix), source.suffix)
     target.write_bytes(text.encode("utf-8", "surrogateescape"))
     shutil.copymode(source, target)
 

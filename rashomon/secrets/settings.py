@@ -11,15 +11,15 @@ import json
 import re
 import tomllib
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from itertools import count, pairwise
 from typing import Any, NamedTuple
 
 import yaml
 
-from rashomon.secrets.key_paths import KeyPath, holds_accounts, name_of_option
-from rashomon.secrets.names import is_secret_name
+from rashomon.secrets.key_paths import KeyPath, holds_accounts, name_of_option, secret_name_in
+from rashomon.secrets.names import can_be_secret, is_secret_name
 from rashomon.secrets.text import HIDDEN, replaced
 
 CONFIGURATION = re.compile(r"\.(cfg|cnf|conf|config|hcl|ini|json|properties|toml|xml|ya?ml)")
@@ -39,7 +39,7 @@ _TOML_SCALAR = re.compile(
 _LITERAL = re.compile(r"""[A-Za-z]*("{3}|'{3}|["'])\n?(.*)\1""", re.DOTALL)
 _ANCHOR_AND_TAG = re.compile(r"(?:[&!]\S*\s+)*")
 _SECTION = re.compile(r"""^\[[\w .:/"-]+\]\s*$""", re.MULTILINE)
-_INI_VALUE = re.compile(r"""(["'])(?P<quoted>.*?)\1(?:\s+[#;].*)?|(?P<plain>.*?)(?:\s+[#;].*)?""")
+_INI_VALUE = re.compile(r"""(["'])(?P<quoted>.*?)\1(?:\s+[#;].*)?|(?P<plain>.*?)(?:\s+[#;](?P<attached>\S)?.*)?""")
 _OPEN_VALUE = re.compile(
     r"""^[^#\n]*?(?<![\w.-])(?P<name>[\w.-]++)["']?[ \t]*"""
     r"""(?:[=:]?[ \t]*(?P<bracket>\[|\{(?![\w.]+\}))|[=:][ \t]*(?:<<|"{3}|'{3}|"[^"\n]*$|\r?\n[ \t]+\S)"""
@@ -73,6 +73,22 @@ def setting_within(text: str, start: int, end: int, path: KeyPath, value: str) -
 
 def hide_settings(text: str, settings: Iterable[Setting]) -> str:
     return replaced(text, {(setting.start, setting.end): setting.replacement for setting in settings})
+
+
+def with_quoted_asterisks(text: str, suffix: str) -> str:
+    """Quote each value of YAML that begins with `***`, which would otherwise be an invalid alias."""
+    quoted_by_span = {}
+    with suppress(yaml.YAMLError):
+        for token in yaml.scan(_masked(text), yaml.SafeLoader) if suffix in YAML_SUFFIXES and HIDDEN in text else ():
+            if isinstance(token, yaml.ScalarToken) and token.plain and token.value.startswith(MASK):
+                assert token.start_mark and token.end_mark
+                value = token.value.replace(MASK, "*")
+                quoted_by_span[token.start_mark.index, token.end_mark.index] = json.dumps(value, ensure_ascii=False)
+    return replaced(text, quoted_by_span)
+
+
+def _masked(text: str) -> str:
+    return text.replace(HIDDEN, MASK * len(HIDDEN))
 
 
 @contextmanager
@@ -169,7 +185,7 @@ def _yaml_settings(text: str) -> Iterator[Setting]:
                 settings = list(visit(value, (*path, key.value) if is_named else path))
                 yield from _next_to_key(text, key, value, settings)
 
-    for document in yaml.compose_all(text.replace(HIDDEN, MASK * len(HIDDEN)), yaml.SafeLoader):
+    for document in yaml.compose_all(_masked(text), yaml.SafeLoader):
         yield from visit(document, ())
 
 
@@ -244,6 +260,9 @@ def _ini_settings(text: str) -> Iterator[Setting]:
             path = (*section.strip(_MARKER).split("."), option.partition(_MARKER)[0])
             for line, end in re.findall(rf"(?m)^(.+)={_MARKER}(\d+)$", lines):
                 if value := _INI_VALUE.fullmatch(line):
-                    group = value.lastgroup or 0
+                    group = "quoted" if value[1] else "plain"
                     start = int(end) - len(line) + value.start(group)
                     yield Setting(path, value[group], start, start + len(value[group]))
+                    name = value["attached"] and secret_name_in(path, line)
+                    if name and can_be_secret(value[group], name):  # many parsers see no comment in `moon #x`
+                        yield Setting(path, line, start, int(end))

@@ -26,6 +26,8 @@ _TAKES_PASSWORD = re.compile(
 )
 _LOGINS = ("login", "auth", "authenticate")
 """The functions that take a password after a user. All but `login` also take it alone."""
+_ACTION = re.compile(r"(check|verify|validate|is|has|(re)?set|change|update|delete|handle|on|test|parse|next)_")
+"""Matches the name of a function that does something with a secret, and returns a result or a message."""
 _HEADER = re.compile(r"(?i)authorization|cookie|\w+(-\w+)+")
 _PLACEHOLDER = re.compile(r"(?i)missing|absent|unknown|unset|undefined|empty|not.?(found|set)")
 _CONNECTION_STRING = re.compile(r"(?i)\b(host|server|dbname|database|user|uid)=")
@@ -37,7 +39,8 @@ _NAME = (
 )
 _TYPE = r"(?::\s*| )[&\w\[\]]+ (?==)"
 _OPERATOR = (
-    r"(?P<comparison>[=!]==?|\.equals\()|:?=>?|:|\|\|=?|\?[?:]|or\b|\.(?:unwrap_or|orElse)\(|(?(variable),|(?!))"
+    r"(?P<comparison>[=!]==?|\.equals\()|(?P<result>\(\)[\w :]{0,30}\{\s*return\b)"
+    r"|:?=>?|:|\|\|=?|\?[?:]|or\b|\.(?:unwrap_or|orElse)\(|(?(variable),|(?!))"
 )
 _FALLBACK = r"""[\w\s.\[\]()"']{1,100}?(?:\|\||\?\?)"""
 _STRINGS = (
@@ -70,9 +73,11 @@ def without_identifiers(source: str) -> str:
 def _other_constants(source: str) -> Iterator[Setting]:
     for match in _ASSIGNMENT.finditer(source):
         name = match["name"] or match["variable"]
+        if match["result"] and _ACTION.match(words_of(name)):
+            continue
         for string in _STRING.finditer(source, *match.span("strings")):
             group = string.lastindex or 0
-            if not match["comparison"] or _may_be_compared_secret(name, string[group]):
+            if not (match["comparison"] or match["result"]) or _may_be_compared_secret(name, string[group]):
                 yield Setting((name,), string[group], *string.span(group))
 
 
@@ -144,6 +149,8 @@ def _named_values(node: ast.AST) -> _NamedNodes:
             for parameter, default in (*positional, *zip(node.kwonlyargs, node.kw_defaults, strict=True)):
                 if default:
                     yield (parameter.arg,), default
+        case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) if _returns_secret(node):
+            yield from (((name,), result) for result in _results(node, name))
         case ast.Compare(left, [ast.Eq() | ast.NotEq()], [right]):
             for named, value in (left, right), (right, left):
                 if _may_be_compared_secret(_name_of(named), _text_of(value)):
@@ -154,6 +161,21 @@ def _named_values(node: ast.AST) -> _NamedNodes:
         case ast.Call(_, arguments):
             yield from _secrets_of_command(arguments)
             yield from _named_arguments(node)
+
+
+def _returns_secret(function: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+    is_route = any(isinstance(decorator, ast.Call) for decorator in function.decorator_list)
+    return is_secret_name(function.name) and not (is_route or _ACTION.match(words_of(function.name)))
+
+
+def _results(node: ast.AST, function: str) -> Iterator[ast.expr]:
+    """Yield the expressions that a function returns, if they may be the secret that its name says."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.Return):
+            if child.value and _may_be_compared_secret(function, _text_of(child.value)):
+                yield child.value
+        elif not isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield from _results(child, function)
 
 
 def _secrets_of_command(arguments: list[ast.expr]) -> _NamedNodes:
@@ -226,6 +248,8 @@ def _strings(node: ast.expr, path: KeyPath) -> _NamedNodes:
                 yield from _strings(item, (*path, index))
         case ast.BoolOp(_, values):
             parts = values
+        case ast.Lambda(_, body):
+            parts = [body]
         case ast.IfExp(_, body, orelse):
             parts = [body, orelse]
         case ast.BinOp(ast.Constant() | ast.BinOp() as left, ast.Add(), ast.Constant() as right):

@@ -14,11 +14,19 @@ from rashomon.secrets.key_paths import describes, has_hint, is_choice, names_in,
 from rashomon.secrets.known import MIN_SECRET_LENGTH
 from rashomon.secrets.names import RANDOM_WORD, VARIABLE, can_be_secret, is_password_name, is_secret_name, words_of
 from rashomon.secrets.redact import redact_known
-from rashomon.secrets.settings import PARSED_SUFFIXES, YAML_SUFFIXES, Setting, hide_settings, read_settings
+from rashomon.secrets.settings import (
+    PARSED_SUFFIXES,
+    YAML_SUFFIXES,
+    Setting,
+    hide_settings,
+    read_settings,
+    with_quoted_asterisks,
+)
 from rashomon.secrets.text import HIDDEN, places_in_text, replaced
 
 _MIN_UNMARKED_LENGTH = 8
 _MAX_WORDS_OF_KEY_FILE = 4
+_QUOTES = ("'", '"')
 _COMMENT = re.compile(r"(?:^|\s)(?:#|//|;).*|<!--[\s\S]*?-->|(?:^|\s)/\*[\s\S]*?\*/", re.MULTILINE)
 _LINE = re.compile(
     r"""^[ \t-]*["']?(?P<name>[\w.-]+)["']?(?P<sign>[ \t]*[=:][ \t]*|[ \t]+)(?P<value>.*\S)""", re.MULTILINE
@@ -43,7 +51,7 @@ def without_credentials(text: str, suffix: str) -> str:
         for comment in _COMMENT.finditer(text)
         if _may_have_credential(comment[0]) and not any(value.start <= comment.start() < value.end for value in values)
     )
-    return replaced(text, {comment.span(): "" for comment in comments})
+    return with_quoted_asterisks(replaced(text, {comment.span(): "" for comment in comments}), suffix)
 
 
 def only_ordinary_settings(text: str, suffix: str, description: str) -> str:
@@ -79,8 +87,9 @@ def _suspected_settings(text: str, suffix: str, *, is_for_page: bool) -> Iterato
         is_below_credentials = any(map(suggests_credential, headings)) and not is_ordinary
         is_mentioned = is_for_page and has_hint(name) and not is_ordinary
         if is_below_credentials and not _ORDINARY_KEY.fullmatch(name):  # the key itself may be a token
-            start = text.rfind(name, 0, setting.start)
-            yield setting._replace(start=start if start >= 0 else setting.start, replacement=HIDDEN)
+            start = key if (key := text.rfind(name, 0, setting.start)) >= 0 else setting.start
+            has_lone_quote = text.endswith(_QUOTES, 0, setting.start) and not text.endswith(_QUOTES, 0, start)
+            yield setting._replace(start=start, end=setting.end + int(has_lone_quote), replacement=HIDDEN)
         elif _is_credential(setting, name) or ((is_below_credentials or is_mentioned) and _can_be_credential(setting)):
             yield setting
 

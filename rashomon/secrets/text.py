@@ -7,7 +7,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import AnyStr, NamedTuple
 
-from rashomon.secrets.names import NAME_ENDINGS, NAME_PARTS, VARIABLE, can_be_secret, is_password_name, is_secret_name
+from rashomon.secrets.names import (
+    EXPANSION,
+    NAME_ENDINGS,
+    NAME_PARTS,
+    VARIABLE,
+    can_be_secret,
+    is_password_name,
+    is_secret_name,
+)
 
 HIDDEN = "***"
 QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n])*)")"""
@@ -42,7 +50,8 @@ _JAAS_USER = re.compile(rf"\buser_[\w.@-]+ *= *{QUOTED}")
 _INSERT = re.compile(r"(?i)\bINTO\s+[^\s(]{1,200}\s*\(([^()]*)\)\s*VALUES?\s*")
 _SQL_FIELD = re.compile(r"""(?:(?P<first>(?:\)\s*,\s*)?\()|,)(?:'[^']*'|"[^"]*"|\([^()]*\)|[^,()'"])*""")
 _NAME = re.compile(
-    r"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
+    rf"(?<![\w.])(?!(?<=\$\{{)\w+:{EXPANSION})"
+    r"""(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
 )
 _VALUE = re.compile(
     rf"""(?:\$(?=')|\$\(echo (?:-n )?)?"""
@@ -198,7 +207,8 @@ def replaced(text: AnyStr, replacement_by_span: Mapping[tuple[int, int], AnyStr]
         if end > position:
             parts += [text[position:start], replacement_by_span[start, end]]
             position = end
-    return text[:0].join([*parts, text[position:]])
+    parts.append(text[position:])
+    return text[:0].join(parts)
 
 
 def hide_spans(text: AnyStr, spans: Iterable[tuple[int, int]]) -> AnyStr:
@@ -209,4 +219,5 @@ def hide_spans(text: AnyStr, spans: Iterable[tuple[int, int]]) -> AnyStr:
     for start, end in merged(spans):
         parts.append(text[position:start])
         position = end
-    return hidden.join([*parts, text[position:]])
+    parts.append(text[position:])
+    return hidden.join(parts)

@@ -100,6 +100,8 @@ PLACES = [
     "start() {{ mysql -p$2; }}; start a {}",
     "run user={}; mysql -p$user",
     "sqlplus ann/{}@db",
+    '"auth" "default" "{}"',
+    r"$4\r\nAUTH\r\n$8\r\n{}\r\n",
     "connected as {0}@{0} with {0}",
     "7365{}73776f726466697368 c2Vzc2lvbi1leGFt%2BcGxl%2FMQ%3D%3D",
 ]
@@ -324,8 +326,10 @@ def test_a_large_log_whose_names_only_resemble_secrets_stays_the_same(tmp_path, 
         "ACL SETUSER ann on >postgres ~*",
         "db:5432:*:ann:postgres",
         "['serve', '--password', 'postgres']",
+        '1.5 [0 127.0.0.1:4711] "auth" "default" "postgres"',
+        r"b'*3\r\n$4\r\nAUTH\r\n$3\r\nann\r\n$8\r\npostgres\r\n'",
     ],
-    ids=["attached", "ACL", "file of logins", "list"],
+    ids=["attached", "ACL", "file of logins", "list", "monitor", "protocol"],
 )
 def test_an_ordinary_word_is_hidden_in_its_place_in_a_large_log(tmp_path, line):
     learn_secrets(["postgres"])
@@ -334,6 +338,25 @@ def test_an_ordinary_word_is_hidden_in_its_place_in_a_large_log(tmp_path, line):
     *copy, last = copy_of("\n".join([*lines, line]), tmp_path).split("\n")
     assert copy == lines
     assert "postgres" not in last
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '"set" "k" "postgres" "AUTH" "WORD"',
+        '"hello" "3" "AUTH" "ann" "WORD" "setname" "postgres"',
+        '"config" "set" "masterauth" "WORD"',
+        '"acl" "setuser" "postgres" "on" ">WORD"',
+        "sent (b'AUTH', b'default', b'WORD')",
+        r'{"line": "\"auth\" \"WORD\""}',
+        "auth default WORD: OK",
+        "auth failed for postgres",
+    ],
+    ids=["short", "hello", "setting", "ACL", "Python", "JSON", "Go", "sentence"],
+)
+def test_an_ordinary_word_is_hidden_in_a_logged_command(tmp_path, line):
+    learn_secrets(["postgres"])
+    assert copy_of(line.replace("WORD", "postgres"), tmp_path) == line.replace("WORD", "***")
 
 
 @pytest.mark.slow

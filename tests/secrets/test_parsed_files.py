@@ -74,6 +74,12 @@ def copy_of(directory, name, text):
         ("a.yaml", "password: ${PW:VALUE}\n"),
         ("a.yaml", "users: {storage: VALUE}\n"),
         ("a.yaml", "headers: [[X-Api-Key, VALUE], [Accept, json]]\n"),
+        ("a.yaml", "users: {default: VALUE}\n"),
+        ("a.yaml", "http: {login: {save: {password: VALUE}}, refused: {token: VALUE}}\n"),
+        ("a.yaml", "http: {backup: {save: {password: VALUE}}}\n"),
+        ("a.py", 'def password(): return "VALUE"\nsecret = lambda: "VALUE"\n'),
+        ("a.py", 'async def get_token(self):\n    def label(): return "plain"\n    if live: return "VALUE"\n'),
+        ("a.go", 'func password() string { return "VALUE" }\n'),
         ("a.properties", "word=${db.password:VALUE}\n"),
         ("a.toml", "password = '${env:PW:-VALUE}'\n"),
         ("a.toml", "users = [['ann', 'VALUE']]\n"),
@@ -98,7 +104,8 @@ def copy_of(directory, name, text):
     ids=only_words,
 )
 def test_a_named_secret_is_hidden_in_the_copy_and_in_logs(tmp_path, name, text):
-    assert copy_of(tmp_path, name, text.replace("VALUE", "sword4fish")) == text.replace("VALUE", "***")
+    quoted = re.sub(r"(?<=[:,r] |.\[)VALUE", '"VALUE"', text) if name == "a.yaml" else text
+    assert copy_of(tmp_path, name, text.replace("VALUE", "sword4fish")) == quoted.replace("VALUE", "***")
     assert redact("read sword4fish") == "read ***"
 
 
@@ -108,8 +115,10 @@ def test_a_named_secret_is_hidden_in_the_copy_and_in_logs(tmp_path, name, text):
         ("a.toml", 'user = "admin"\n[users]\nann = "admin"\n', 'user = "admin"\n[users]\nann = "***"\n'),
         ("a.toml", 'password = "sword\\u0066ish"\npin = 471\n', 'password = "***"\npin = "***"\n'),
         ("a.toml", 'run = "greet sword\\u0066ish"\ntoken = "swordfish"', 'run = "***"\ntoken = "***"'),
-        ("a.yaml", "password: &word >-\n  sword\n  fish\nagain: *word\n", "password: &word ***\nagain: *word\n"),
-        ("a.yaml", "users: {ann: memory}\npasswords: {cache: disk}", "users: {ann: ***}\npasswords: {cache: ***}"),
+        ("a.yaml", "password: &word >-\n  sword\n  fish\nagain: *word\n", 'password: &word "***"\nagain: *word\n'),
+        ("a.yaml", "users: {ann: memory}\npasswords: {cache: disk}", 'users: {ann: "***"}\npasswords: {cache: "***"}'),
+        ("a.yaml", "pw: tulip7\nrun: tulip7 -v\ntulip7: [tulip7]", 'pw: "***"\nrun: "*** -v"\n"***": ["***"]'),
+        ("a.ini", "[a]\npassword = moon #x\ntoken = 5 #each\n", "[a]\npassword = ***\ntoken = 5 #each\n"),
         ("a.yaml", "port: 1\n#password: swordfish\n", "port: 1\n#password: ***\n"),
         ("a.py", 'PASSWORD = ("sword"\n  "fish")\nUSER = "admin"\n', 'PASSWORD = ("***")\nUSER = "admin"\n'),
     ],
@@ -158,6 +167,7 @@ def test_a_file_that_does_not_parse_is_not_copied(tmp_path, name, text):
         ("a.yaml", "run: exec $HERE/target/x86_64-unknown-linux-gnu/release/server\nhash_key: id\n"),
         ("a.yaml", "users: {storage: memory, sharding: hashed}\nkeys: {eviction: oldest}\n"),
         ("a.yaml", "password: ${env:WORD}\ntoken: ${WORD:0:4}\nsecret: ${WORD:+given}\n"),
+        ("a.yaml", "run: echo ${TOKEN:0:4} ${TOKEN::4} ${TOKEN:n:4} ${TOKEN:100:400} ${TOKEN:+given}\n"),
         ("a.conf", "key_prefix items\nlogin_page welcome\nauth {\n  timeout 5s\n}\n"),
     ],
     ids=only_words,
@@ -175,6 +185,8 @@ def test_a_configuration_without_secrets_stays_the_same(tmp_path, name, text):
         'if token == "comma": LEADER_KEY = "current"',
         'headers = {"Authorization": "Bearer " + token, "X-Token": f"Bearer {token}"}',
         'if token == "NOT_FOUND": ...',
+        'def check_password(): return "wrong"\ndef token(): return "comma"',
+        '@app.post("/password")\ndef password(): return "changed"',
         'connect(f"host={host} password={word}", "host=db password=%s" % word, "host=db password=" + word)',
         'secret = get_secret("billing", "latest")',
         'token = store.get("fence", "missing") or store.get("token", "unknown")',
@@ -216,6 +228,10 @@ def test_a_program_is_withheld_only_for_what_may_be_a_key(tmp_path, text, is_wit
 def test_a_compose_file_loses_the_words_that_may_be_keys(tmp_path):
     text = "services:\n  db:\n    image: db:{0}\n    environment: [CLUSTER_ID={0}, MAPS={1}, 'API_URL=http://a/{1}']\n"
     assert copy_of(tmp_path, "compose.yaml", text.format(KEY, KEY[::-1])) == text.format(KEY, "***")
+
+
+def test_a_key_that_may_be_a_token_is_hidden_with_its_quoted_value():
+    assert without_credentials('tokens:\n  a8f3k2Lq9x: "ann"\n', ".yaml") == 'tokens:\n  "***"\n'
 
 
 def test_a_page_also_hides_a_value_whose_name_only_mentions_credentials():

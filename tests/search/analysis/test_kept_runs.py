@@ -165,7 +165,7 @@ def test_a_credential_in_yaml_is_hidden_in_the_copy_and_on_the_page(staged, tmp_
     run = staged.add_stale_read()
     analysis = staged.analyze()
     keep_runs(analysis)
-    assert (staged.directory / "runs" / run.name / "system/node.yaml").read_text() == hidden
+    assert (staged.directory / "runs" / run.name / "system/node.yaml").read_text() == hidden.replace("***", '"***"')
     assert hidden.strip() in [file.text for file in analysis.systems[0].setup.files]
 
 
@@ -176,7 +176,7 @@ def test_the_value_in_a_pair_of_name_and_value_is_hidden(staged, tmp_path):
     analysis = staged.analyze()
     keep_runs(analysis)
     copy = (staged.directory / "runs" / run.name / "system/node.yaml").read_text()
-    assert copy == "env:\n- name: DB_PASSWORD\n  value: ***\n- name: MODE\n  value: fast\n"
+    assert copy == 'env:\n- name: DB_PASSWORD\n  value: "***"\n- name: MODE\n  value: fast\n'
     assert not any("sesame" in file.text for file in analysis.systems[0].setup.files)
 
 
