@@ -36,6 +36,7 @@ _INITIAL = 5_000_000
 _FOR_EACH_BYTE = 8
 _REQUIRED_FOR_EACH_BYTE = 22
 _RESERVED_FOR_EACH_BYTE = 18
+"""The part of the allowance for required work that `spare` leaves."""
 _SAMPLE_BYTES = 256
 _SAMPLE_PERIOD = 16_411
 _BEGINNING = re.compile(rb"(?:[^\\(\[{.?*+]|\\\W)*(?:\[\w+\])?")
@@ -73,7 +74,7 @@ class LogBudget:
 
     def spare(self, cost: int) -> bool:
         """Subtract the cost of work that has a cheaper substitute, if enough remains for the required work."""
-        is_affordable = cost <= self._for_required - self._reserved
+        is_affordable = cost <= max(0, self._for_required - self._reserved)
         if is_affordable:
             self._for_required -= cost
         return is_affordable

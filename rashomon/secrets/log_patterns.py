@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from string import ascii_lowercase
 
 from rashomon.secrets.known import BETWEEN_WORDS, PASSWORD_MARKERS
 from rashomon.secrets.names import NAME_ENDINGS, NAME_PARTS, WORD_WITHOUT_SECRET
@@ -89,7 +90,8 @@ def possible_in(lowered: bytes, searched: Sequence[re.Pattern[bytes]]) -> list[r
     """Return the patterns whose first word is among the letters of a block, which are faster to search than the block."""
     letters = lowered.translate(None, _NO_LETTERS)
     word_by_pattern = {pattern: _FIRST_WORD.split(pattern.pattern, 1)[1] for pattern in searched}
-    present = {word for word in set(word_by_pattern.values()) if word in letters}
+    alphabet = {letter for letter in ascii_lowercase.encode() if letter in letters}  # far faster than a word
+    present = {word for word in set(word_by_pattern.values()) if alphabet.issuperset(word) and word in letters}
     return [pattern for pattern, word in word_by_pattern.items() if word in present]
 
 
