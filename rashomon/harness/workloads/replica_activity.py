@@ -3,6 +3,8 @@
 A standby is recognized only in a system with a `leader_role` or a single writer, by the errors that replicas without
 any successful operation returned before the first fault. In any system, a replica that has refused every read needs no
 final read.
+
+A system without a known leader shows that it has standbys when one of them takes over: see `is_idle_after_takeover`.
 """
 
 from __future__ import annotations
@@ -82,6 +84,10 @@ class ReplicaActivity:
         """For each replica, the errors that it returned before the first fault, each with the time of its first
         occurrence.
         """
+        self._early_failures: dict[str, dict[str, int]] = {}
+        """The same for all failures of operations that were called before the first fault, including timeouts."""
+        self._calm_until = math.inf
+        """The last time at which certainly no fault had begun."""
         self._standby_errors: frozenset[str] | None = None
         """The errors that healthy standbys return. None until the first fault begins."""
         self._healed_at: int | None = None
@@ -95,11 +101,11 @@ class ReplicaActivity:
             if outcome.type == "ok":
                 self._served[replica] = called
             elif self._standby_errors is None and self._may_come_from_standby(outcome):
-                errors = self._early_errors.setdefault(replica, {})
-                if len(errors) < _MAX_ERRORS_PER_REPLICA:
-                    errors.setdefault(_kind_of_error(outcome), called)
+                _add_error(self._early_errors.setdefault(replica, {}), outcome, called)
             elif self._standby_errors and self._learns_late and self._is_refusal_of_standby(replica, outcome):
                 self._standby_errors |= {_kind_of_error(outcome)}
+            if outcome.type != "ok" and called < self._calm_until:
+                _add_error(self._early_failures.setdefault(replica, {}), outcome, called)
             if self._healed_at is not None and called >= self._healed_at:
                 self._contacted_after_healing.add(replica)
                 if self.is_healthy_response(outcome):
@@ -148,12 +154,13 @@ class ReplicaActivity:
             self.roles.faults_began()
         with self._lock:
             if self._standby_errors is None:
+                self._calm_until = time - _FAULT_MARGIN_NS
                 self._early_servers = set(self._served)
                 self._standby_errors = frozenset(
                     error
                     for replica, errors in self._early_errors.items()
                     for error, called in errors.items()
-                    if replica not in self._served and called < time - _FAULT_MARGIN_NS
+                    if replica not in self._served and called < self._calm_until
                 )
 
     def healed(self, time: int) -> None:
@@ -188,6 +195,33 @@ class ReplicaActivity:
         has_refusing_role = self._has_standbys or bool(self._standby_errors)
         return has_refusing_role and any(replica not in self._early_servers for replica in replicas)
 
+    def is_idle_after_takeover(self, replica: str, replicas: Iterable[str]) -> bool:
+        """Return whether a replica fails as the idle replicas did before the first fault, and one of these has taken over."""
+        # n1: ok   n2: no response   (n1 is paused)   n2: ok   n1: no response
+        outcome = self._last_outcome_by_replica.get(replica)
+        if outcome is None or outcome.type == "ok" or not self._has_changed_servers(replicas):
+            return False
+        return _kind_of_error(outcome) in self._failures_of_idle_replicas()
+
+    def may_have_unseen_standbys(self, replicas: Iterable[str]) -> bool:
+        """Return whether the only server has changed, and the first fault came before an idle replica got a request."""
+        has_single_server = len(self._early_servers) <= 1 and self._has_changed_servers(replicas)
+        return has_single_server and not self._failures_of_idle_replicas()
+
+    def _has_changed_servers(self, replicas: Iterable[str]) -> bool:
+        """Return whether a further replica has served since the first fault, but no more serve now than before."""
+        count = max(1, len(self._early_servers))
+        return len(self._served) > count == sum(map(self.serves_now, replicas))
+
+    def _failures_of_idle_replicas(self) -> set[str]:
+        return self._calm_failures(replica for replica in self._early_failures if replica not in self._early_servers)
+
+    def _calm_failures(self, replicas: Iterable[str]) -> set[str]:
+        """Return the kinds of error with which these replicas failed before the first fault."""
+        with self._lock:
+            errors = (error for replica in replicas for error in self._early_failures[replica].items())
+            return {kind for kind, called in errors if called < self._calm_until}
+
     def serves_now(self, replica: str) -> bool:
         """Return whether the latest attempt on the replica succeeded."""
         outcome = self._last_outcome_by_replica.get(replica)
@@ -219,6 +253,11 @@ class ReplicaActivity:
             return False
         error = OperationError.parse(outcome.error or "")
         return error.is_refusal if self._has_standbys else error.is_listed_refusal
+
+
+def _add_error(time_by_kind: dict[str, int], outcome: Outcome, called: int) -> None:
+    if len(time_by_kind) < _MAX_ERRORS_PER_REPLICA:
+        time_by_kind.setdefault(_kind_of_error(outcome), called)
 
 
 def _kind_of_error(outcome: Outcome) -> str:

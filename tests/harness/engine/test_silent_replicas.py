@@ -72,8 +72,30 @@ class ThirdIsStandby(Forwarders):
             super().on_request(request)
 
 
+class TakeoverOptions(Options):
+    standby: Literal["refuses", "ignores"] = "refuses"
+
+
+class SecondTakesOver(Correct):
+    """n1 serves until it is killed, and n2 serves later. The protocol names no leader, like a Maelstrom program."""
+
+    Options = TakeoverOptions
+
+    def recover(self, records):
+        self.has_restarted = bool(records)
+        self.io.append({"effect": None})
+
+    def on_request(self, request):
+        if self.has_restarted and self.options.seconds:
+            self.io.reply(request, Outcome.fail(self.options.error))
+        elif self.io.now() > 1.5 if self.io.id == "n2" else self.io.id == "n1" and not self.has_restarted:
+            self.io.reply(request, Outcome.ok(self.machine.apply(request.operation)))
+        elif self.options.standby == "refuses":
+            self.io.reply(request, Outcome.fail("not the leader"))
+
+
 class Run:
-    def __init__(self, system=Forwarders, victim="n2", workload="register", **options):
+    def __init__(self, system=Forwarders, victim="n2", workload="register", timeout_seconds=0.5, at=1, **options):
         campaign = {
             "systems": {f"{__name__}:{system.__name__}": options},
             "workloads": workload,
@@ -83,8 +105,8 @@ class Run:
             "recovery_seconds": 5,
             "minimum_operations": 10,
             "simulation": {"liveness_seconds": 0},
-            "clients": {"concurrency": 3, "rate_per_second": 40, "mode": "pinned", "timeout_seconds": 0.5},
-            "faults": {"kill": {"target": victim, "at_seconds": [1], "for_seconds": 0.5}},
+            "clients": {"concurrency": 3, "rate_per_second": 40, "mode": "pinned", "timeout_seconds": timeout_seconds},
+            "faults": {"kill": {"target": victim, "at_seconds": [at], "for_seconds": 0.5}},
             "seeds": 1,
         }
         (spec,) = parse_campaign(campaign, Path("campaign.yaml"))
@@ -147,3 +169,21 @@ def test_a_replica_that_is_only_slow_is_no_violation():
 )
 def test_a_replica_may_refuse_like_a_standby(victim, options, verdict):
     assert Run(ThirdIsStandby, victim, **options).verdict == verdict
+
+
+@pytest.mark.parametrize(("standby", "timeout_seconds"), [("refuses", 0.5), ("ignores", 0.5), ("ignores", 1.2)])
+def test_a_former_leader_may_be_as_idle_as_its_successor_was(standby, timeout_seconds):
+    run = Run(SecondTakesOver, "n1", STAND_INS["echo"], timeout_seconds, standby=standby, seconds=0)
+    assert (run.verdict, run.silent) == ("valid", [])
+
+
+@pytest.mark.parametrize("standby", ["refuses", "ignores"])
+def test_a_former_leader_may_not_fail_in_another_way_than_a_standby(standby):
+    run = Run(SecondTakesOver, "n1", STAND_INS["echo"], standby=standby)
+    assert [finding.sentence.splitlines()[0] for finding in run.findings] == ["n1 never served again."]
+
+
+def test_a_takeover_is_no_violation_if_no_standby_was_seen_before_it():
+    run = Run(SecondTakesOver, "n1", STAND_INS["echo"], at=0.2, standby="ignores", seconds=0)
+    assert (run.verdict, run.unmet) == ("unknown", SERVES_AGAIN)
+    assert "may have become a standby" in run.reason

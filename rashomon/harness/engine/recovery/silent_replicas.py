@@ -5,6 +5,7 @@ final reads, each replica that has not is sent further operations, and the other
 
     it responds normally within `recovery_seconds`          no problem
     it refuses as a working replica does                    no problem, because it has become a standby
+    it is as idle as its successor was before the faults    the same, even if a standby ignores requests
     it responds later, or may be silent for a good reason   the condition `SERVES_AGAIN` is not met
     otherwise                                               a violation
 
@@ -76,6 +77,8 @@ class SilentReplicas:
             return False
         if self._leaders is not None:
             return role_of(self._run.cluster, replica) is None
+        if self._activity.is_idle_after_takeover(replica, self._clients.present_replicas):
+            return False
         return self._activity.was_contacted_after_healing(replica)
 
     def _missing(self) -> list[str]:
@@ -218,9 +221,12 @@ class SilentReplicas:
         return None
 
     def _may_be_standby(self, replica: str) -> bool:
-        """Return whether a replica refuses in a system with standbys, and no standby responds in a clearly different way."""
-        refusal = self._activity.last_refusal(replica)
-        if refusal is None or not self._activity.may_have_standbys(self._clients.present_replicas):
-            return False
+        """Return whether the system may have standbys, and none has responded in a clearly different way than a replica."""
+        replicas = self._clients.present_replicas
         names = {normal.name for normal in self._normal_refusals()}
+        if not names and self._activity.may_have_unseen_standbys(replicas):
+            return True
+        refusal = self._activity.last_refusal(replica)
+        if refusal is None or not self._activity.may_have_standbys(replicas):
+            return False
         return not names or refusal.name in names
