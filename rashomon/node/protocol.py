@@ -333,6 +333,10 @@ class Protocol(ABC):
     """Whether the protocol deduplicates retried requests. If false, clients never retry a request that may have been
     executed.
     """
+    may_stay_away: ClassVar[bool] = False
+    """Whether a replica may stop serving for good after a fault. In the simulator, such a protocol also needs
+    `liveness_seconds: 0`.
+    """
     Options: ClassVar[type[ProtocolOptions]] = ProtocolOptions
     """The subclass of `ProtocolOptions` that defines the protocol's options. `self.options` is an instance of it."""
     invariants_class: ClassVar[type | str | None] = None

@@ -109,6 +109,7 @@ class BuiltinReplicas(System):
             records_syncs=True,
             can_restore_members=self.changes_members,
             sends_data_in_responses=False,
+            replicas_may_stay_away=self.protocol.may_stay_away,
         )
 
     @property

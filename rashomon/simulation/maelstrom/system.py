@@ -59,6 +59,7 @@ class MaelstromOptions(SystemOptions):
         description="the number of messages that a node may send per second, averaged over 5 s and not counting responses "
         "to clients; more are a flood, which ends the run",
     )
+    may_stay_away: bool = Field(default=False, description="whether a node may stop serving for good after a fault")
 
     @field_validator("topology")
     @classmethod
@@ -76,23 +77,28 @@ class Maelstrom(System):
     """
 
     Options = MaelstromOptions
+    options: MaelstromOptions
     clusters = ("simulated",)
-    traits = SystemTraits(
-        max_replicas=MAX_PROGRAM_REPLICAS,
-        accepts_replica_names=True,
-        accepts_seeded_bugs=False,
-        has_clocks=True,  # in virtual time; see `problem_of_fault`
-        can_be_watched=False,
-        sends_data_in_responses=False,
-        redirects_to_leader=False,
-        needs_client_check=False,
-    )
     case_defaults = CaseDefaults(
         default_workload="echo",
         # Few programs claim to survive kills, duplicated messages or skewed clocks.
         explored_faults=("partition", "pause", "message-loss", "reorder"),
     )
     summary = "Any program that speaks Maelstrom's protocol: JSON lines on standard input and standard output."
+
+    @property
+    def traits(self) -> SystemTraits:
+        return SystemTraits(
+            max_replicas=MAX_PROGRAM_REPLICAS,
+            accepts_replica_names=True,
+            accepts_seeded_bugs=False,
+            has_clocks=True,  # in virtual time; see `problem_of_fault`
+            can_be_watched=False,
+            sends_data_in_responses=False,
+            replicas_may_stay_away=self.options.may_stay_away,
+            redirects_to_leader=False,
+            needs_client_check=False,
+        )
 
     @property
     def title_for_people(self) -> str:

@@ -13,6 +13,7 @@ from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.checking.checkers.run.liveness import silent_replicas
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from rashomon.simulation.simulator.run import simulate
 from tests.support.broken_stores import STAND_INS, Correct
@@ -57,6 +58,10 @@ class Forwarders(Correct):
             self.io.send(sender, {"token": message["token"], "result": self.machine.apply(message["operation"])})
         elif request := self.waiting.pop(message["token"], None):
             self.io.reply(request, Outcome.ok(message["result"]))
+
+
+class StaysAway(Forwarders):
+    may_stay_away = True
 
 
 class ThirdIsStandby(Forwarders):
@@ -143,6 +148,16 @@ Its last success was p1's write at 0.912 s.
 For 15 s after healing, it was running but served no operation, while the cluster worked.
 Its last read ended with Unavailable: locked.\
 """)
+
+
+def test_a_protocol_may_let_a_replica_stay_away():
+    run = Run(StaysAway)
+    assert (run.verdict, run.silent) == ("valid", ["n2"])
+
+
+@pytest.mark.parametrize("may_stay_away", [False, True])
+def test_a_campaign_may_let_a_maelstrom_node_stay_away(may_stay_away):
+    assert make_system("maelstrom", {"may_stay_away": may_stay_away}).traits.replicas_may_stay_away is may_stay_away
 
 
 def test_a_replica_that_comes_back_in_time_passes():

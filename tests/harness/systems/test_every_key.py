@@ -575,7 +575,7 @@ def test_the_operations_of_a_builtin_system_for_other_workloads_are_not_listed()
 
 def test_each_option_of_a_program_is_accounted_for() -> None:
     # These take effect in every run, which tests/simulation/simulator/programs/ shows with real programs.
-    always_used = {"bin", "args", "clock", "init_timeout_seconds", "max_messages_per_second"}
+    always_used = {"bin", "args", "clock", "init_timeout_seconds", "max_messages_per_second", "may_stay_away"}
     assert MaelstromOptions.model_fields.keys() - always_used == {"topology"}
     system = {"maelstrom": {"bin": "true", "clock": "real", "topology": "line"}}
     parse_campaign({"systems": system, "workloads": "broadcast"}, Path("test.yaml"))

@@ -37,7 +37,7 @@ from rashomon.harness.workloads.workload import FinalOperation
 _ROUND_SECONDS = 0.5
 _MIN_ROUNDS = 3
 _MAX_ERROR_LENGTH = 100
-_DECLARE = "if that is the design, add `may_stay_away: true` to the description"
+_DECLARE = "if that is the design, declare the system with `may_stay_away: true`"
 
 
 class SilentReplicas:
