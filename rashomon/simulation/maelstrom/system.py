@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, Field, field_validator
+from pydantic import BeforeValidator, Field, SerializerFunctionWrapHandler, field_validator, model_serializer
 
 from rashomon.checking.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.common.errors import BadInput
@@ -67,6 +67,12 @@ class MaelstromOptions(SystemOptions):
         if topology not in TOPOLOGIES:
             raise unknown_name("topology", topology, TOPOLOGIES)
         return topology
+
+    @model_serializer(mode="wrap")
+    def _omit_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out `may_stay_away` by default, so that a resumed search generates the same runs as before."""
+        options: dict[str, Any] = serialize(self)
+        return options if self.may_stay_away else without_keys(options, ["may_stay_away"])
 
 
 class Maelstrom(System):
