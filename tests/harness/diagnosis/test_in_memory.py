@@ -48,6 +48,10 @@ def check_loss(*faults, at=1, accept=(IN_MEMORY,)):
             id="the restarted replica is cut off",
         ),
         pytest.param([isolation_of_n1(0.5, 9), kill(8)], id="the only copy is killed"),
+        pytest.param(
+            [fault(9, "partition", 0.5, 9, ["n1"], links=["n2->n1", "n3->n1"]), kill(8)],
+            id="the others cannot ask for a copy",
+        ),
     ],
 )
 def test_a_write_may_be_lost_with_its_last_copy(faults):

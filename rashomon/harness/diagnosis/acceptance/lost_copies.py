@@ -5,6 +5,8 @@ A replica has a copy from the time at which it could have received one, until it
     n1: write 1   (n1 and n2 are killed)                           all copies are gone
     n1: write 1   (n1 restarts)   (later, n2 restarts)             n1 had the time to get its copy back from n2
     (n1 is cut off)   n1: write 1   (n1 is killed)                 this write is gone, but the earlier ones are not
+
+A link that is cut in one direction carries no copy either, because a replica may have to request or acknowledge each write.
 """
 
 from __future__ import annotations
