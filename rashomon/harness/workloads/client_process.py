@@ -297,6 +297,7 @@ class ClientProcess(ABC):
         def on_attempt(replica: str, outcome: Outcome) -> None:
             self.record_attempt(replica, outcome, called)
             self._show_role(replica, operation, outcome)
+            self._record_failed_change(replica, operation, outcome, called)
 
         rotates = context.spec.resend and self.resends_elsewhere and not selector.moves
         resend_to = context.present_replicas if rotates and not context.workload.is_read(operation) else ()
@@ -364,6 +365,10 @@ class ClientProcess(ABC):
     def record_attempt(self, replica: str, outcome: Outcome, called: int) -> None:
         """Record a replica's response to one attempt of an operation. `called` is the operation's invocation time."""
         self.context.activity.record(replica, outcome, called)
+
+    def _record_failed_change(self, replica: str, operation: Operation, outcome: Outcome, called: int) -> None:
+        if outcome.type != "ok" and not self.context.workload.is_read(operation):
+            self.context.activity.record_failed_change(replica, outcome, called)
 
     def _show_role(self, replica: str, operation: Operation, outcome: Outcome) -> None:
         if (roles := self.context.activity.roles) is None:

@@ -36,6 +36,11 @@ class AcknowledgedChange(NamedTuple):
     key: str
 
 
+class FailedChange(NamedTuple):
+    called: int
+    outcome: Outcome
+
+
 class Refusal(NamedTuple):
     name: str
     """The exception's class, or the status."""
@@ -78,6 +83,9 @@ class ReplicaActivity:
         """The replicas that had completed an operation when the first fault began."""
         self._last_outcome_by_replica: dict[str, Outcome] = {}
         self._change_by_replica: dict[str, AcknowledgedChange] = {}
+        self._failed_change_by_replica: dict[str, FailedChange] = {}
+        self._early_writers: Collection[str] = ()
+        """The replicas that had acknowledged a change when the first fault began."""
         self._change_by_key: dict[str, AcknowledgedChange] = {}
         self._resting_changes: list[AcknowledgedChange] = []
         self._early_errors: dict[str, dict[str, int]] = {}
@@ -122,6 +130,9 @@ class ReplicaActivity:
             if is_resting:
                 self._resting_changes.append(change)
 
+    def record_failed_change(self, replica: str, outcome: Outcome, called: int) -> None:
+        self._failed_change_by_replica[replica] = FailedChange(called, outcome)
+
     def first_resting_change(self, since: int) -> AcknowledgedChange | None:
         """Return the first change of a resting key that was called after `since`."""
         with self._lock:
@@ -156,6 +167,7 @@ class ReplicaActivity:
             if self._standby_errors is None:
                 self._calm_until = time - _FAULT_MARGIN_NS
                 self._early_servers = set(self._served)
+                self._early_writers = set(self._change_by_replica)
                 self._standby_errors = frozenset(
                     error
                     for replica, errors in self._early_errors.items()
@@ -221,6 +233,20 @@ class ReplicaActivity:
         with self._lock:
             errors = (error for replica in replicas for error in self._early_failures[replica].items())
             return {kind for kind, called in errors if called < self._calm_until}
+
+    def have_all_taken_changes(self, replicas: Iterable[str]) -> bool:
+        """Return whether each of the replicas acknowledged a change before the first fault."""
+        return all(replica in self._early_writers for replica in replicas)
+
+    def serves_only_reads(self, replica: str, since: float) -> bool:
+        """Return whether a replica that took changes has since a time served only reads, and fails changes in a new way."""
+        failed = self._failed_change_by_replica.get(replica)
+        if failed is None or replica not in self._change_by_replica:
+            return False
+        if not (self._change_by_replica[replica].called < since <= failed.called and self.has_served(replica, since)):
+            return False
+        is_usual = _kind_of_error(failed.outcome) in self._calm_failures(self._early_failures)
+        return not (is_usual or self.is_healthy_response(failed.outcome))
 
     def serves_now(self, replica: str) -> bool:
         """Return whether the latest attempt on the replica succeeded."""

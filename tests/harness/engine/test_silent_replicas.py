@@ -8,7 +8,7 @@ from typing import Literal
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.checking.checkers.run.conditions import SERVES_AGAIN, Circumstances, decide
+from rashomon.checking.checkers.run.conditions import SERVES_AGAIN, WORKS_AGAIN, Circumstances, decide
 from rashomon.checking.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.checking.checkers.run.liveness import silent_replicas
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
@@ -50,8 +50,11 @@ class Forwarders(Correct):
         elif self.io.id == "n1":
             super().on_request(request)
         else:
-            self.waiting[request.token] = request
-            self.io.send("n1", {"token": request.token, "operation": request.operation})
+            self.forward(request)
+
+    def forward(self, request):
+        self.waiting[request.token] = request
+        self.io.send("n1", {"token": request.token, "operation": request.operation})
 
     def on_message(self, sender, message):
         if "operation" in message:
@@ -62,6 +65,30 @@ class Forwarders(Correct):
 
 class StaysAway(Forwarders):
     may_stay_away = True
+
+
+class OnlyReads(Forwarders):
+    """A replica that is stuck still serves reads."""
+
+    def on_request(self, request):
+        if self.is_stuck and request.operation["f"] == "read":
+            self.forward(request)
+        else:
+            super().on_request(request)
+
+
+class OnlyReadsByDesign(OnlyReads):
+    may_stay_away = True
+
+
+class ThirdOnlyReads(OnlyReads):
+    """n3 is a follower that refuses writes, so n2 may become one."""
+
+    def on_request(self, request):
+        if self.io.id == "n3" and request.operation["f"] != "read":
+            self.io.reply(request, Outcome.fail("read-only"))
+        else:
+            super().on_request(request)
 
 
 class ThirdIsStandby(Forwarders):
@@ -75,6 +102,10 @@ class ThirdIsStandby(Forwarders):
             self.io.reply(request, Outcome.fail(f"NotLeader: ask {'alpha' if self.io.now() < 1.5 else 'beta'}"))
         else:
             super().on_request(request)
+
+
+class OnlyReadsBesideStandby(OnlyReads, ThirdIsStandby):
+    pass
 
 
 class TakeoverOptions(Options):
@@ -158,6 +189,21 @@ def test_a_protocol_may_let_a_replica_stay_away():
 @pytest.mark.parametrize("may_stay_away", [False, True])
 def test_a_campaign_may_let_a_maelstrom_node_stay_away(may_stay_away):
     assert make_system("maelstrom", {"may_stay_away": may_stay_away}).traits.replicas_may_stay_away is may_stay_away
+
+
+@pytest.mark.parametrize("symptom", ["refuses", "hangs"])
+def test_a_replica_that_serves_only_reads_after_a_fault_does_not_pass(symptom):
+    run = Run(OnlyReads, at=0.7, after_restart=symptom)
+    assert (run.verdict, run.unmet) == ("unknown", WORKS_AGAIN)
+    assert "n2 served only reads" in run.reason
+
+
+@pytest.mark.parametrize(
+    ("system", "seconds"),
+    [(OnlyReads, 3), (OnlyReadsByDesign, 1000), (ThirdOnlyReads, 1000), (OnlyReadsBesideStandby, 1000)],
+)
+def test_a_replica_may_serve_only_reads_for_a_while_or_by_design(system, seconds):
+    assert Run(system, at=0.7, seconds=seconds).verdict == "valid"
 
 
 def test_a_replica_that_comes_back_in_time_passes():

@@ -96,8 +96,7 @@ class SilentReplicas:
             return False
         if activity.was_contacted_after_healing(replica):
             return self._is_silent(replica)
-        last_fault = self._run.nemesis.last_healed
-        return last_fault is not None and not activity.has_served(replica, last_fault.ended_or_never)
+        return self._run.nemesis.last_healed is not None
 
     # ---- the wait
 
