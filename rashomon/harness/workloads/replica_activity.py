@@ -226,7 +226,9 @@ class ReplicaActivity:
         return len(self._served) > count == sum(map(self.serves_now, replicas))
 
     def _failures_of_idle_replicas(self) -> set[str]:
-        return self._calm_failures(replica for replica in self._early_failures if replica not in self._early_servers)
+        """Prefer the replicas that have served since, because any other may have been broken from the start."""
+        idle = [replica for replica in self._early_failures if replica not in self._early_servers]
+        return self._calm_failures(filter(self.has_served, idle)) or self._calm_failures(idle)
 
     def _calm_failures(self, replicas: Iterable[str]) -> set[str]:
         """Return the kinds of error with which these replicas failed before the first fault."""

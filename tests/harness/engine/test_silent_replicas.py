@@ -130,6 +130,14 @@ class SecondTakesOver(Correct):
             self.io.reply(request, Outcome.fail("not the leader"))
 
 
+class ThirdNeverWorks(SecondTakesOver):
+    def on_request(self, request):
+        if self.io.id == "n3":
+            self.io.reply(request, Outcome.fail(self.options.error))
+        else:
+            super().on_request(request)
+
+
 class Run:
     def __init__(self, system=Forwarders, victim="n2", workload="register", timeout_seconds=0.5, at=1, **options):
         campaign = {
@@ -242,6 +250,11 @@ def test_a_former_leader_may_be_as_idle_as_its_successor_was(standby, timeout_se
 def test_a_former_leader_may_not_fail_in_another_way_than_a_standby(standby):
     run = Run(SecondTakesOver, "n1", STAND_INS["echo"], standby=standby)
     assert [finding.sentence.splitlines()[0] for finding in run.findings] == ["n1 never served again."]
+
+
+def test_a_replica_that_never_worked_does_not_excuse_the_same_error_of_a_former_leader():
+    run = Run(ThirdNeverWorks, "n1", STAND_INS["echo"])
+    assert (run.verdict, run.silent) == ("violation", ["n1", "n3"])
 
 
 def test_a_takeover_is_no_violation_if_no_standby_was_seen_before_it():
