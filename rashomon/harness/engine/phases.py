@@ -412,7 +412,8 @@ class Phases:
         return self.nemesis.active()
 
     def _tick(self, seconds_left: float) -> bool:
-        if faults := self._active_faults():
+        faults = self._active_faults()
+        if faults or self.nemesis.last_healed is not None:  # a fault may be shorter than a tick
             self.clients.activity.faults_began(self._history.now())
         if self._runtime.now() >= self._operations_check_at:
             self._operations_check_at = math.inf

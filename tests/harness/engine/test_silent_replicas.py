@@ -139,7 +139,9 @@ class ThirdNeverWorks(SecondTakesOver):
 
 
 class Run:
-    def __init__(self, system=Forwarders, victim="n2", workload="register", timeout_seconds=0.5, at=1, **options):
+    def __init__(
+        self, system=Forwarders, victim="n2", workload="register", timeout_seconds=0.5, at=1, down=0.5, **options
+    ):
         campaign = {
             "systems": {f"{__name__}:{system.__name__}": options},
             "workloads": workload,
@@ -150,7 +152,7 @@ class Run:
             "minimum_operations": 10,
             "simulation": {"liveness_seconds": 0},
             "clients": {"concurrency": 3, "rate_per_second": 40, "mode": "pinned", "timeout_seconds": timeout_seconds},
-            "faults": {"kill": {"target": victim, "at_seconds": [at], "for_seconds": 0.5}},
+            "faults": {"kill": {"target": victim, "at_seconds": [at], "for_seconds": down}},
             "seeds": 1,
         }
         (spec,) = parse_campaign(campaign, Path("campaign.yaml"))
@@ -255,6 +257,10 @@ def test_a_former_leader_may_not_fail_in_another_way_than_a_standby(standby):
 def test_a_replica_that_never_worked_does_not_excuse_the_same_error_of_a_former_leader():
     run = Run(ThirdNeverWorks, "n1", STAND_INS["echo"])
     assert (run.verdict, run.silent) == ("violation", ["n1", "n3"])
+
+
+def test_a_very_short_fault_may_cause_a_takeover():
+    assert Run(SecondTakesOver, "n1", STAND_INS["echo"], at=1.03, down=0.02, seconds=0).verdict == "valid"
 
 
 def test_a_takeover_is_no_violation_if_no_standby_was_seen_before_it():
