@@ -57,9 +57,8 @@ services:
     described(tmp_path, compose=compose)
     (tmp_path / "plan.yaml").write_text("systems: app.yaml\nworkloads: register\n")
     save_system(load_campaign(tmp_path / "plan.yaml")[0], tmp_path / "copy")
-    assert (tmp_path / "copy" / "compose.yml").read_text() == re.sub(
-        r"walrus\W+\d|(?<=PASSWORD: )mariadb", "***", compose
-    )
+    hidden = re.sub(r"walrus\W+\d|(?<=PASSWORD: )mariadb", "***", compose)
+    assert (tmp_path / "copy" / "compose.yml").read_text() == hidden.replace("PASSWORD: ***", 'PASSWORD: "***"')
     assert (tmp_path / "compose.yml").read_text() == compose
 
 
